@@ -1,9 +1,10 @@
 //! Giving the lead away: before a clean stop, and while this node's disk has no room for new commits.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::{Shutdown, clock};
 use quire_proto::v1;
@@ -14,39 +15,75 @@ use crate::space::Space;
 
 /// A node that does not say by then how it is would not be quick to lead either.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// The successor flushes its log, asks for votes and gets them: some milliseconds. After this the others elect somebody by themselves.
+/// A node that has just come back gets so long to take up what it lacks of the log. This node leads meanwhile, and commits go on.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
+/// The successor flushes its log, asks for votes and gets them: some milliseconds. After this the next one is asked, too.
+const SUCCESSION: Duration = Duration::from_millis(300);
+/// When all have been asked. After this the others elect somebody by themselves.
 const SUCCESSION_MAX: Duration = Duration::from_secs(1);
 /// Between two looks at the disk.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Before it asks again, when nobody else has room.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lets another node lead that is fit for it, the one with most of the log first. True when one does; clients are told which meanwhile.
+/// Lets another node lead that is fit for it and has the log. True when one does; clients are told which meanwhile.
+///
+/// From the moment that a successor is named this node takes no commits, and there is no way back. So it names none that would have to catch
+/// up first.
 pub(crate) async fn hand_over(raft: &Raft, reach: &Reach, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+    if !raft.is_leader() {
+        return false;
+    }
     let metrics = raft.metrics().borrow_watched().clone();
-    let Some(replication) = metrics.replication.filter(|_| raft.is_leader()) else { return false };
     let members = &metrics.membership_config;
-    let voters = members.voter_ids().filter(|id| *id != metrics.id);
-    let mut others: Vec<(u64, String)> = voters.filter_map(|id| Some((id, members.get_node(&id)?.addr.clone()))).collect();
-    others.sort_by_key(|(id, _)| Reverse(replication.get(id).copied().flatten().map(|matched| matched.index)));
-    for (node, address) in others {
-        let status = clock::timeout(ASK_TIMEOUT, reach.status(&address)).await.ok().flatten();
-        if !status.as_ref().is_some_and(is_fit) {
-            continue;
+    let others = members.voter_ids().filter(|id| *id != metrics.id).filter_map(|id| Some((id, &members.get_node(&id)?.addr)));
+    let ready = |(node, address)| async move {
+        let is_ready = clock::timeout(CATCH_UP_MAX, becomes_ready(raft, reach, (node, address), is_fit)).await;
+        is_ready.unwrap_or(false).then_some(node)
+    };
+    let mut successors: FuturesUnordered<_> = others.map(|(node, address)| ready((node, address.as_str()))).collect();
+    let mut is_named = false;
+    while let Some(successor) = successors.next().await {
+        let Some(successor) = successor else { continue };
+        if raft.trigger().transfer_leader(successor).await.is_err() {
+            return false;
         }
-        let mut changes = raft.metrics();
-        let succeeded = async {
-            raft.trigger().transfer_leader(node).await.ok()?;
-            while raft.is_leader() {
-                changes.changed().await.ok()?;
-            }
-            Some(())
-        };
-        let succeeded = clock::timeout(SUCCESSION_MAX, succeeded).await.ok().flatten().is_some();
-        tracing::info!(successor = node, succeeded, "another storage node is to lead");
-        return succeeded;
+        is_named = true;
+        let succeeded = is_succeeded_within(raft, SUCCESSION).await;
+        tracing::info!(successor, succeeded, "another storage node is to lead");
+        if succeeded {
+            return true;
+        }
+    }
+    is_named && is_succeeded_within(raft, SUCCESSION_MAX - SUCCESSION).await
+}
+
+/// Waits until a node has all that is committed. False at once if it does not answer or is not fit, and when this node leads no more.
+async fn becomes_ready(raft: &Raft, reach: &Reach, (node, address): (u64, &str), is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+    while raft.is_leader() {
+        let committed = raft.metrics().borrow_watched().last_applied.map(|id| id.index);
+        let status = clock::timeout(ASK_TIMEOUT, reach.status(address)).await.ok().flatten();
+        let Some(status) = status.filter(is_fit) else { return false };
+        let matched = raft.metrics().borrow_watched().replication.as_ref().and_then(|all| all.get(&node).copied()?).map(|id| id.index);
+        // Both must say so: the node may have lost entries since it took them, or have such of another leader.
+        if !status.is_joining && Some(status.last_log_index).min(matched) >= committed {
+            return true;
+        }
+        clock::sleep(CATCH_UP_LOOK).await;
     }
     false
+}
+
+async fn is_succeeded_within(raft: &Raft, patience: Duration) -> bool {
+    let mut changes = raft.metrics();
+    let succeeded = async {
+        while raft.is_leader() {
+            changes.changed().await.ok()?;
+        }
+        Some(())
+    };
+    clock::timeout(patience, succeeded).await.ok().flatten().is_some()
 }
 
 /// Completes when the node may stop serving: at shutdown, when another node leads or none can.

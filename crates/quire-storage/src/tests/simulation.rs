@@ -27,7 +27,7 @@ use quire_kit::{clock, random, simulation, telemetry};
 use cures::Cure;
 
 /// Seeds that have found something. They are run each time.
-const FOUND: &[u64] = &[6];
+const FOUND: &[u64] = &[6, 61_011];
 /// And these, as many of them as a minute has room for: a change that breaks something is found out, and no change by another's bad luck.
 const ALWAYS: Range<u64> = 1..8;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
