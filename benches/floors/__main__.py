@@ -32,6 +32,7 @@ def arguments() -> argparse.Namespace:
 
 
 def explained(system: Recording, sql: str) -> plans.Figures:
+    system.run("SELECT set_config('quire.explain_operators', 'on', false)")
     _, rows = system.run(f"EXPLAIN ANALYZE {sql}")
     return plans.figures([row[0] for row in rows])
 

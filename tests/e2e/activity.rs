@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::Quire;
+use quire_tests::{Quire, lines};
 use tokio_postgres::Client;
 
-use crate::raw::{Raw, field, query, values};
+use crate::raw::{Raw, field, message, query, values};
 
 /// Nothing here takes so long.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -24,7 +24,8 @@ async fn comes_to(watcher: &Client, pid: i32, state: &str, text: &str) -> Result
         loop {
             last = seen(watcher, pid).await?;
             if last.as_ref().is_some_and(|(is, event, said)| {
-                is == state && said == text && event.as_deref() == (state != "active").then_some("ClientRead")
+                let sleeps = text.contains("pg_sleep").then_some("PgSleep");
+                is == state && said == text && event.as_deref() == if state == "active" { sleeps } else { Some("ClientRead") }
             }) {
                 return anyhow::Ok(());
             }
@@ -125,5 +126,77 @@ async fn a_session_ends_itself_and_one_whose_client_does_not_read() -> Result<()
     client.until(b'D').await?;
     comes_to(&watcher, pid, "active", long).await?;
     ensure!(told(&watcher, "pg_terminate_backend($1, 20000)", pid).await?, "it is gone in time");
+    Ok(())
+}
+
+/// Asks until the answer is that one.
+async fn answers(watcher: &Client, sql: &str, expected: &[&str]) -> Result<()> {
+    let mut last = vec![];
+    let found = tokio::time::timeout(PATIENCE, async {
+        while last != expected {
+            last = lines(watcher, sql).await?;
+        }
+        anyhow::Ok(())
+    });
+    found.await.with_context(|| format!("{sql} gives {last:?}, not {expected:?}"))?
+}
+
+#[tokio::test]
+async fn others_see_how_far_a_copy_and_an_index_have_come() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let watcher = quire.connect().await?;
+    watcher.batch_execute("CREATE TABLE t (a int)").await?;
+    let (mut client, pid) = open(&quire).await?;
+    let copies = "SELECT concat_ws(' ', pid, relid::regclass, command, bytes_processed, tuples_processed) FROM pg_stat_progress_copy";
+    client.write(&query("COPY t FROM STDIN")).await?;
+    client.until(b'G').await?;
+    client.write(&message(b'd', &[b"1\n2\n30\n"])).await?;
+    answers(&watcher, copies, &[&format!("{pid} t COPY FROM 7 3")]).await?;
+    client.write(&message(b'c', &[])).await?;
+    client.until(b'Z').await?;
+    ensure!(lines(&watcher, copies).await?.is_empty());
+
+    // A key that takes its time.
+    watcher.batch_execute("CREATE FUNCTION slow(a int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1000); RETURN a; END'").await?;
+    let indexes = "SELECT concat_ws(' ', relid::regclass, command, tuples_done, tuples_total) FROM pg_stat_progress_create_index";
+    client.write(&query("CREATE UNIQUE INDEX ON t (slow(a))")).await?;
+    answers(&watcher, indexes, &["t CREATE INDEX 3 3"]).await?;
+    ensure!(told(&watcher, "pg_cancel_backend($1)", pid).await?);
+    client.until(b'Z').await?;
+    ensure!(lines(&watcher, indexes).await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_use_of_tables_and_indexes_is_counted() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, k int, n int); CREATE INDEX by_k ON t (k)").await?;
+    for sql in [
+        "INSERT INTO t SELECT i, -i, 0 FROM generate_series(1, 20000) AS s(i)",
+        "SELECT sum(n) FROM t WHERE n + k < 0",
+        "SELECT sum(n) FROM t WHERE k BETWEEN -10 AND -6",
+        "UPDATE t SET n = 1 WHERE id = 7",
+        "DELETE FROM t WHERE id = 8",
+    ] {
+        client.batch_execute(sql).await?;
+    }
+    let tables = "SELECT concat_ws(' ', seq_scan, seq_tup_read, idx_scan, idx_tup_fetch, n_tup_ins, n_tup_upd, n_tup_del, n_live_tup, n_dead_tup) FROM pg_stat_user_tables";
+    answers(&client, tables, &["1 20000 3 7 20000 1 1 19999 2"]).await?;
+    let indexes = "SELECT concat_ws(' ', indexrelname, idx_scan, idx_tup_read) FROM pg_stat_user_indexes ORDER BY 1";
+    answers(&client, indexes, &["by_k 1 5", "t_pkey 2 2"]).await?;
+    answers(&client, "SELECT heap_blks_read + heap_blks_hit > 0 FROM pg_statio_user_tables", &["t"]).await?;
+    client.batch_execute("SELECT pg_stat_reset()").await?;
+    answers(&client, tables, &["0 0 0 0 0 0 0 19999 2"]).await
+}
+
+#[tokio::test]
+async fn a_binary_cursor_gives_binary_rows_to_a_simple_query() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let (mut client, _) = open(&quire).await?;
+    client.write(&query("BEGIN; DECLARE c BINARY CURSOR FOR SELECT 1094861636; FETCH c")).await?;
+    let answer = client.until(b'Z').await?;
+    let of = |kind: u8| answer.iter().find(|message| message.0 == kind).map(|message| &message.1).context("no such message");
+    ensure!(of(b'T')?.ends_with(&[0, 1]) && values(of(b'D')?)? == ["ABCD"], "{answer:?}");
     Ok(())
 }

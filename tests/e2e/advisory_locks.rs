@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::Cluster;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, Config, NoTls};
 
 /// Long enough for a lock to be granted that is free.
 const SOON: Duration = Duration::from_millis(300);
@@ -131,5 +131,30 @@ async fn a_session_does_not_outlive_its_locks() -> Result<()> {
     tokio::time::timeout(PATIENCE, closed).await.context("the session goes on")?;
     tokio::time::timeout(PATIENCE, two.batch_execute("SELECT pg_advisory_lock(1)")).await.context("the lock was never free")??;
     ensure!(code(&two, "SELECT * FROM unguarded").await? == "42P01", "the statement ran without its lock");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn every_node_shows_who_has_a_lock_and_who_waits() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
+    let (one, two, watcher) = (cluster.connect(0).await?, cluster.connect(1).await?, cluster.connect(1).await?);
+    let pid = async |client: &Client| anyhow::Ok(client.query_one("SELECT pg_backend_pid()", &[]).await?.get::<_, i32>(0));
+    let (first, second) = (pid(&one).await?, pid(&two).await?);
+    one.batch_execute("SELECT pg_advisory_lock(7)").await?;
+    let seen = async {
+        let locks = "SELECT pid, granted FROM pg_locks WHERE objid = 7 ORDER BY granted";
+        while watcher.query(locks, &[]).await?.len() < 2 {}
+        let listed: Vec<(i32, bool)> = watcher.query(locks, &[]).await?.iter().map(|row| (row.get(0), row.get(1))).collect();
+        ensure!(listed == [(second, false), (first, true)], "{listed:?}");
+        let waits = watcher.query_one("SELECT wait_event, pg_blocking_pids(pid) FROM pg_stat_activity WHERE pid = $1", &[&second]).await?;
+        ensure!(waits.get::<_, &str>(0) == "advisory" && waits.get::<_, Vec<i32>>(1) == [first], "{waits:?}");
+        // Another database has other locks.
+        let (other, connection) = format!("postgres://quire@{}/postgres", cluster.addresses()[0]).parse::<Config>()?.connect(NoTls).await?;
+        tokio::spawn(connection);
+        ensure!(truth(&other, "pg_try_advisory_lock(7)").await?);
+        Ok(one.batch_execute("SELECT pg_advisory_unlock(7)").await?)
+    };
+    let waiting = async { Ok(two.batch_execute("SELECT pg_advisory_lock(7)").await?) };
+    tokio::time::timeout(PATIENCE, async { tokio::try_join!(waiting, seen) }).await.context("it hangs")??;
     cluster.stop().await
 }

@@ -36,6 +36,44 @@ async fn a_summary_is_shown_with_a_run_or_when_it_is_asked_for() -> Result<()> {
     cluster.stop().await
 }
 
+#[tokio::test]
+async fn a_plan_reads_as_one_of_postgresql() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).start().await?;
+    let client = cluster.connect(0).await?;
+    let fill = "CREATE TABLE shop (id int PRIMARY KEY, city text); CREATE TABLE sale (shop int, day date, amount int);
+        INSERT INTO shop VALUES (1, 'a'), (2, 'b'); INSERT INTO sale SELECT i % 3, '2026-01-02', i FROM generate_series(1, 20000) AS s(i)";
+    client.batch_execute(fill).await?;
+    let query = "SELECT city, sum(amount) AS sold FROM sale JOIN shop ON id = shop WHERE day > '2026-01-01' GROUP BY 1 ORDER BY city DESC LIMIT 1";
+    let shown = lines(&client, &format!("EXPLAIN (COSTS off) {query}")).await?.join("\n");
+    let expected = "\
+Limit
+  ->  Sort
+        Sort Key: city DESC
+        ->  HashAggregate
+              Group Key: city
+              ->  Hash Join
+                    Hash Cond: (shop = id)
+                    ->  Seq Scan on sale
+                          Filter: (day > '2026-01-01'::date)
+                    ->  Hash
+                          ->  Seq Scan on shop";
+    ensure!(shown == expected, "{shown}");
+
+    let json = lines(&client, &format!("EXPLAIN (ANALYZE, BUFFERS, VERBOSE, FORMAT json) {query}")).await?.join("");
+    let json: serde_json::Value = serde_json::from_str(&json)?;
+    let (limit, join) = (&json[0]["Plan"], &json[0]["Plan"]["Plans"][0]["Plans"][0]["Plans"][0]);
+    ensure!(limit["Actual Rows"] == 1 && limit["Output"] == serde_json::json!(["city", "sold"]), "{json}");
+    ensure!(join["Node Type"] == "Hash Join" && join["Join Type"] == "Inner" && join["Actual Rows"] == 13334, "{json}");
+    ensure!(limit["Total Cost"].as_f64() > join["Total Cost"].as_f64() && join["Total Cost"].as_f64() > Some(0.0), "{json}");
+    let scan = &join["Plans"][0];
+    ensure!(scan["Relation Name"] == "sale" && scan["Shared Read Blocks"].as_u64() > Some(0), "{json}");
+
+    client.batch_execute("SET quire.explain_operators = on").await?;
+    let shown = lines(&client, &format!("EXPLAIN {query}")).await?.join("\n");
+    ensure!(shown.contains("HashJoinExec") && shown.contains("QuireScan: table=sale"), "{shown}");
+    cluster.stop().await
+}
+
 /// Of a scan on the second node, which of these figures are more than nothing, and all that was said.
 async fn scanned(cluster: &Cluster) -> Result<(Vec<bool>, String)> {
     let client = cluster.connect(1).await?;
@@ -80,7 +118,7 @@ async fn keys_of_documents_are_read_without_them() -> Result<()> {
         let (all, pruned): (u32, u32) = (figure("row_groups")?.parse()?, figure("row_groups_pruned")?.parse()?);
         ensure!(all > 1 && all == pruned + 1, "{condition}: {shown}");
         // The first row group's documents have 8 MB, which do not compress.
-        ensure!(!figure("bytes_remote")?.ends_with('M'), "{condition}: {shown}");
+        ensure!(figure("bytes_remote")?.parse::<u64>()? < 1_000_000, "{condition}: {shown}");
     }
     cluster.stop().await
 }

@@ -14,6 +14,68 @@ async fn plan(client: &Client, sql: &str) -> Result<String> {
     Ok(lines(client, sql).await?.join("\n"))
 }
 
+/// A figure of the first scan.
+fn counted(run: &str, figure: &str) -> Result<u64> {
+    let counted = run.split(&format!(" {figure}=")).nth(1).and_then(|rest| rest.split([',', '\n']).next());
+    Ok(counted.with_context(|| format!("no {figure}: {run}"))?.parse()?)
+}
+
+#[tokio::test]
+async fn a_gin_index_finds_rows_by_what_they_hold() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client
+        .batch_execute(
+            "CREATE TABLE posts (id int PRIMARY KEY, tags text[], doc jsonb);
+             INSERT INTO posts SELECT i, ARRAY['t' || i % 1000, 'all'], jsonb_build_object('k' || i, 1, 'by', jsonb_build_array(i % 500))
+                 FROM generate_series(1, 20000) AS s(i);
+             CREATE INDEX by_tags ON posts USING gin (tags);
+             CREATE INDEX by_doc ON posts USING gin (doc jsonb_path_ops);
+             CREATE INDEX by_author ON posts USING gin ((doc -> 'by'))",
+        )
+        .await?;
+    for (condition, index, looked_at) in [
+        ("tags @> '{t7,all}'", "by_tags", 20),
+        ("tags && ARRAY['t7', 't8']", "by_tags", 40),
+        ("'t7' = ANY (tags)", "by_tags", 20),
+        ("tags @> '{all}'", "by_tags", 20000),
+        ("doc @> '{\"by\": [7]}'", "by_doc", 40),
+        ("doc ? 'k7' OR doc ?| '{k8,k9}'", "by_doc", 3),
+        ("doc @? '$.by[*] ? (@ == 7)'", "by_doc", 40),
+        ("doc @@ '$.by[*] == 7 && exists($.k507)'", "by_doc", 1),
+        ("doc -> 'by' @> '7'", "by_author", 40),
+    ] {
+        let run = plan(&client, &format!("EXPLAIN ANALYZE SELECT id FROM posts WHERE {condition}")).await?;
+        ensure!(run.contains(&format!("Index Scan using {index} on")) && counted(&run, "rows_scanned")? == looked_at, "{condition}: {run}");
+    }
+    let tagged = client.prepare("SELECT count(*) FROM posts WHERE tags @> $1").await?;
+    for (tags, count) in [(vec!["t1"], 20), (vec!["t2", "all"], 20), (vec!["none"], 0), (vec![], 20000)] {
+        ensure!(client.query_one(&tagged, &[&tags]).await?.get::<_, i64>(0) == count, "{tags:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_index_finds_the_first_rows_in_its_order() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE scores (id int PRIMARY KEY, points int); CREATE INDEX by_points ON scores (points)").await?;
+    for first in [0, 20000, 40000] {
+        let fill = format!("INSERT INTO scores SELECT i, i * 7919 % 60000 FROM generate_series({first}, {first} + 19999) AS s(i)");
+        client.batch_execute(&fill).await?;
+    }
+    for (order, index, most) in [
+        ("ORDER BY points LIMIT 10", "by_points", 30),
+        ("ORDER BY points DESC, id LIMIT 10 OFFSET 10", "by_points", 60),
+        ("WHERE id % 3 = 0 ORDER BY points LIMIT 10", "by_points", 500),
+        ("ORDER BY id DESC LIMIT 10", "scores_pkey", 30),
+    ] {
+        let run = plan(&client, &format!("EXPLAIN ANALYZE SELECT id FROM scores {order}")).await?;
+        ensure!(run.contains(&format!("Index Scan using {index} on")) && counted(&run, "rows_scanned")? <= most, "{order}: {run}");
+    }
+    Ok(())
+}
+
 /// Of 20,000 rows in one row group.
 #[tokio::test]
 async fn explain_says_which_rows_an_index_found() -> Result<()> {
@@ -28,24 +90,23 @@ async fn explain_says_which_rows_an_index_found() -> Result<()> {
             )
             .await?;
         for (condition, index, found) in [
-            ("k = 7919", "index=[by_k]", 1),
-            ("k IN (7919, 15838) AND other = 2", "index=[by_k]", 2),
-            ("k IN (1, 2, 3, 4, 5)", "index=[by_k]", 5),
-            ("k = ANY ('{1, 2, 3, 4, 5}')", "index=[by_k]", 5),
-            ("k BETWEEN 100 AND 109", "index=[by_k]", 10),
-            ("id > 19990", "index=[scattered_pkey]", 10),
-            ("k > 100", "index=[by_k]", 0),
-            ("other = 2", "columns=[id]", 0),
+            ("k = 7919", "Index Scan using by_k on", 1),
+            ("k IN (7919, 15838) AND other = 2", "Index Scan using by_k on", 2),
+            ("k IN (1, 2, 3, 4, 5)", "Index Scan using by_k on", 5),
+            ("k = ANY ('{1, 2, 3, 4, 5}')", "Index Scan using by_k on", 5),
+            ("k BETWEEN 100 AND 109", "Index Scan using by_k on", 10),
+            ("id > 19990", "Index Scan using scattered_pkey on", 10),
+            ("k > 100", "Index Scan using by_k on", 0),
+            ("other = 2", "Seq Scan on", 0),
         ] {
             let sql = format!("SELECT id FROM scattered WHERE {condition}");
             let planned = plan(&client, &format!("EXPLAIN {sql}")).await?;
             ensure!(planned.contains(index), "{sql}: {planned}");
             let run = plan(&client, &format!("EXPLAIN ANALYZE {sql}")).await?;
-            let counted = run.split("rows_by_index=").nth(1).and_then(|rest| rest.split([',', ']']).next());
-            ensure!(counted == Some(found.to_string().as_str()), "{sql}: {run}");
+            ensure!(counted(&run, "rows_by_index")? == found, "{sql}: {run}");
         }
         let planned = plan(&client, "EXPLAIN SELECT id FROM scattered WHERE other = 2 AND abs(k) = 7919").await?;
-        ensure!(!planned.contains("index="), "{planned}");
+        ensure!(!planned.contains("Index Scan"), "{planned}");
         Ok(())
     };
     tokio::time::timeout(PATIENCE, test).await.context("it hangs")?
@@ -65,16 +126,15 @@ async fn what_an_index_computes_is_looked_up_in_it() -> Result<()> {
             )
             .await?;
         for (condition, index, found) in [
-            ("lower(email) = 'user777@x.org'", "index=[by_email]", 1),
-            ("'user777@x.org' = lower(people.email) AND b = 0", "index=[by_email]", 1),
-            ("lower(email) IN ('user5@x.org', 'user6@x.org', 'User7@x.org')", "index=[by_email]", 2),
-            ("a + b = 100", "index=[by_sum]", 1),
-            ("upper(email) = 'USER777@X.ORG'", "columns=[id]", 0),
+            ("lower(email) = 'user777@x.org'", "Index Scan using by_email on", 1),
+            ("'user777@x.org' = lower(people.email) AND b = 0", "Index Scan using by_email on", 1),
+            ("lower(email) IN ('user5@x.org', 'user6@x.org', 'User7@x.org')", "Index Scan using by_email on", 2),
+            ("a + b = 100", "Index Scan using by_sum on", 1),
+            ("upper(email) = 'USER777@X.ORG'", "Seq Scan on", 0),
         ] {
             let sql = format!("SELECT id FROM people WHERE {condition}");
             let run = plan(&client, &format!("EXPLAIN ANALYZE {sql}")).await?;
-            let counted = run.split("rows_by_index=").nth(1).and_then(|rest| rest.split([',', ']']).next());
-            ensure!(run.contains(index) && counted == Some(found.to_string().as_str()), "{sql}: {run}");
+            ensure!(run.contains(index) && counted(&run, "rows_by_index")? == found, "{sql}: {run}");
         }
         let by_email = client.prepare("SELECT id FROM people WHERE lower(email) = $1").await?;
         for id in [1, 20000] {

@@ -46,6 +46,7 @@ async fn switch(client: &Client, on: bool) -> Result<()> {
 }
 
 async fn plan(client: &Client, sql: &str) -> Result<String> {
+    client.batch_execute("SET quire.explain_operators = on").await?;
     Ok(lines(client, &format!("EXPLAIN {sql}")).await?.join("\n"))
 }
 

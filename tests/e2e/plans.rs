@@ -85,7 +85,7 @@ async fn a_kept_plan_reads_what_there_is_now() -> Result<()> {
     served.ask(&explain).await?;
     served.ask(&explain).await?;
     let (shown, reused) = served.ask(&explain).await?;
-    ensure!(reused && shown.contains("table=child") && shown.contains("table=parent"), "{reused}: {shown}");
+    ensure!(reused && shown.contains("Scan on child") && shown.contains(" on parent"), "{reused}: {shown}");
     // Sub-queries that stay sub-queries are read anew, too.
     served.client.batch_execute("UPDATE child SET n = id").await?;
     let above = "SELECT count(*) FROM child WHERE n > (SELECT avg(n) FROM child) AND parent IN (SELECT id FROM parent WHERE name < 'p5')";
@@ -353,6 +353,7 @@ async fn kept_operators_know_nothing_of_other_runs() -> Result<()> {
         served.client.batch_execute("DELETE FROM child WHERE id <= 0").await?;
     }
     // Measured is one run.
+    served.client.batch_execute("SET quire.explain_operators = on").await?;
     let explain = format!("EXPLAIN ANALYZE {JOIN}");
     for _ in 0..5 {
         served.ask(&explain).await?;

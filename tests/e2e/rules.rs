@@ -91,6 +91,9 @@ async fn each_has_an_effect(quire: &Quire, rules: &[&str], queries: &[Query]) ->
     for rule in rules {
         let mut with = session(quire, |other| other == *rule).await?;
         let mut changed = false;
+        for session in [&mut plain, &mut with] {
+            session.run(Protocol::Simple, "SET quire.explain_operators = on").await?;
+        }
         for query in queries {
             let explain = format!("EXPLAIN {}", query.sql);
             let before = plain.run(Protocol::Simple, &explain).await.with_context(|| query.name.clone())?;

@@ -41,7 +41,7 @@ pub use earlier_points::PastPoint;
 mod commit;
 
 mod locks;
-pub use locks::{AdvisoryLock, LockOutcome, LocksLost, SessionLocks};
+pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LocksLost, SessionLocks};
 
 mod notifications;
 pub use notifications::{Listening, Missed};

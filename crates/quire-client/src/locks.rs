@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quire_kit::clock;
 use quire_proto::v1;
+use quire_types::{DatabaseId, FIRST_DATABASE};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
@@ -23,6 +24,31 @@ pub struct AdvisoryLock {
     pub is_pair: bool,
     /// Whether others may have it too, shared.
     pub is_shared: bool,
+    /// Each has locks of its own.
+    pub database: DatabaseId,
+}
+
+impl From<AdvisoryLock> for v1::AdvisoryLock {
+    fn from(AdvisoryLock { key, is_pair, is_shared, database }: AdvisoryLock) -> v1::AdvisoryLock {
+        v1::AdvisoryLock { key, is_pair, is_shared, database: if database == FIRST_DATABASE.0 { 0 } else { database.0 } }
+    }
+}
+
+impl From<v1::AdvisoryLock> for AdvisoryLock {
+    fn from(v1::AdvisoryLock { key, is_pair, is_shared, database }: v1::AdvisoryLock) -> AdvisoryLock {
+        AdvisoryLock { key, is_pair, is_shared, database: if database == 0 { FIRST_DATABASE.0 } else { DatabaseId(database) } }
+    }
+}
+
+/// A lock that a session of some compute node has or waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct ListedLock {
+    /// Which.
+    pub lock: AdvisoryLock,
+    /// What the session's client knows it by.
+    pub pid: i32,
+    /// False while it waits.
+    pub is_granted: bool,
 }
 
 /// What became of the wish for a lock.
@@ -48,6 +74,8 @@ pub struct LocksLost(String);
 pub struct SessionLocks {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     replies: Streaming<v1::LockReply>,
+    /// What the session's client knows it by.
+    pid: i32,
     /// The number of the last request.
     last: u64,
     /// For an answer that waits for no other session.
@@ -58,6 +86,7 @@ pub struct SessionLocks {
 struct Pending {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     id: u64,
+    pid: i32,
     is_answered: bool,
 }
 
@@ -65,20 +94,31 @@ impl Drop for Pending {
     fn drop(&mut self) {
         if !self.is_answered {
             // without a stream there is nothing to give up
-            let _gone = self.requests.send(v1::LockRequest { id: self.id, action: v1::LockAction::GiveUp.into(), locks: vec![] });
+            let _gone = self.requests.send(v1::LockRequest { id: self.id, action: v1::LockAction::GiveUp.into(), locks: vec![], pid: self.pid });
         }
     }
 }
 
 impl StorageClient {
     /// Opens a session's locks; it has none yet.
-    pub async fn session_locks(&self) -> Result<SessionLocks, ClientError> {
+    pub async fn session_locks(&self, pid: i32) -> Result<SessionLocks, ClientError> {
         let deadline = self.inner.deadlines.snapshot;
         match self.inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
-            Ok((requests, replies)) => Ok(SessionLocks { requests, replies, last: 0, deadline }),
+            Ok((requests, replies)) => Ok(SessionLocks { requests, replies, pid, last: 0, deadline }),
             Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
             Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
         }
+    }
+
+    /// The locks of all sessions: for each who has it, then who waits, in the order of their turns.
+    pub async fn listed_locks(&self) -> Result<Vec<ListedLock>, ClientError> {
+        let attempt = |node: Arc<Node>| async move { Ok(node.locks()?.list(v1::ListLocksRequest {}).await?.into_inner().locks) };
+        let locks = self.inner.leader.call(self.inner.deadlines.snapshot, attempt).await.map_err(|failed| match failed.not_yet {
+            true => ClientError::NotYet { reason: failed.reason },
+            false => ClientError::Unavailable { reason: failed.reason },
+        })?;
+        let listed = |v1::ListedLock { lock, pid, is_granted }| Some(ListedLock { lock: lock?.into(), pid, is_granted });
+        Ok(locks.into_iter().filter_map(listed).collect())
     }
 }
 
@@ -121,11 +161,10 @@ impl SessionLocks {
     async fn ask(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>) -> Result<LockOutcome, LocksLost> {
         self.last += 1;
         let id = self.last;
-        let locks = locks.into_iter().map(|l| v1::AdvisoryLock { key: l.key, is_pair: l.is_pair, is_shared: l.is_shared }).collect();
-        let request = v1::LockRequest { id, action: action.into(), locks };
+        let request = v1::LockRequest { id, action: action.into(), locks: locks.into_iter().map(Into::into).collect(), pid: self.pid };
         // The replies say why it has ended, if it has.
         let _gone = self.requests.send(request);
-        let mut pending = Pending { requests: self.requests.clone(), id, is_answered: false };
+        let mut pending = Pending { requests: self.requests.clone(), id, pid: self.pid, is_answered: false };
         loop {
             match self.replies.message().await {
                 Ok(Some(reply)) if reply.id == id => {

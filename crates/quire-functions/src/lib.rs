@@ -12,4 +12,5 @@ pub use names::{is_reserved, quoted};
 pub mod encodings;
 pub mod functions;
 mod json;
+pub mod terms;
 pub mod values;

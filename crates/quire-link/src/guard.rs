@@ -44,6 +44,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Pages/ReadPages", NODES),
     ("Pages/Upload", NODES),
     ("Locks/Hold", NODES),
+    ("Locks/List", NODES),
     ("Admin/Status", ALL),
     ("Admin/Holds", ALL),
     ("Admin/ChangeMembers", ADMIN),

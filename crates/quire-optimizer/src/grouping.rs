@@ -100,6 +100,11 @@ fn is_compared_as_grouped(data_type: &DataType) -> bool {
 }
 
 /// An aggregation that tells groups in its own way.
+/// What an operator groups by and computes, whether it is DataFusion's or stands for that.
+pub fn aggregate_of(plan: &dyn ExecutionPlan) -> Option<&AggregateExec> {
+    plan.downcast_ref::<GroupingExec>().map_or(plan, |grouping| grouping.aggregate.as_ref()).downcast_ref()
+}
+
 #[derive(Debug)]
 struct GroupingExec {
     kind: Kind,

@@ -48,6 +48,7 @@ mod cross_joins;
 mod decimals;
 mod excluded_partitions;
 mod grouping;
+pub use grouping::aggregate_of;
 mod magic_set;
 mod not_in;
 mod null_simplifications;

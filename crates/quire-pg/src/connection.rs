@@ -393,11 +393,11 @@ impl Connection {
             }
             Response::Complete(tag) => Ok(Ok(Done { tag: Some(tag), rows: 0 })),
             Response::Rows(rows) => {
-                match row_description(&rows.columns, None) {
+                let formats = Formats::all(rows.is_binary(), rows.columns.len());
+                match row_description(&rows.columns, Some(&formats)) {
                     Ok(description) => self.wire.send(Out::RowDescription(description)),
                     Err(error) => return Ok(Err(error)),
                 }
-                let formats = Formats::text(rows.columns.len());
                 let mut results = Results::new(rows, formats, self.wire.encoding.clone());
                 match self.send_rows(&mut results, usize::MAX).await? {
                     Ok(Sent::All(count) | Sent::Some(count)) => Ok(Ok(Done { tag: Some(tag_of(results.tag, count)), rows: count })),

@@ -45,8 +45,8 @@ impl Formats {
         self.0.len()
     }
 
-    pub(crate) fn text(columns: usize) -> Formats {
-        Formats(vec![false; columns])
+    pub(crate) fn all(is_binary: bool, columns: usize) -> Formats {
+        Formats(vec![is_binary; columns])
     }
 }
 

@@ -186,7 +186,8 @@ async fn accept(listener: TcpListener, engine: Arc<Engine>, options: PgOptions, 
         connections: AtomicUsize::new(0),
         sessions_open: AtomicUsize::new(0),
         statements: Statements::new(),
-        next_pid: AtomicI32::new(1000),
+        // Sessions of several nodes stand side by side in `pg_locks`, and who ends one by its number may have come to another node.
+        next_pid: AtomicI32::new(1000 + quire_kit::random::below(1 << 30) as i32),
         sessions: Mutex::default(),
     });
     loop {

@@ -7,7 +7,8 @@
 //! How data goes through it: a [`Scan`] lists its morsels (row groups, delta batches, own batches); partitions take
 //! morsels from one queue (work sharing); for each, pruning by statistics with the predicates as they are *now* (dynamic filters
 //! sharpen while the query runs), then filter columns, then the mask, then the remaining columns only if rows survive. Where a predicate
-//! compares a column that an index begins with, and the order of its page finds few rows, only these are looked at. Where the keys of a
+//! compares a column that an index begins with, and the order of its page finds few rows, only these are looked at; likewise
+//! where only the [`FirstRows`] in that order are wanted. Where the keys of a
 //! join's other side are known ([`BuildKeys`]), they stand for the join's filter. Who wants rows in the order of the clustering key has
 //! partitions take [`KeyRanges`] instead of morsels.
 #![forbid(unsafe_code)]
@@ -57,4 +58,4 @@ pub use key_ranges::KeyRanges;
 mod like;
 
 mod scan;
-pub use scan::{Scan, undeleted_rows};
+pub use scan::{FirstRows, Scan, undeleted_rows};

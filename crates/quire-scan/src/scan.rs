@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, UInt32Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::{BatchCoalescer, FilterBuilder, take};
 use arrow::datatypes::{Int64Type, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion_common::ScalarValue;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::utils::conjunction;
 use datafusion_physical_expr_common::physical_expr::snapshot_generation;
@@ -32,6 +33,7 @@ use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpe
 mod ahead;
 mod by_index;
 mod documents;
+mod first_rows;
 mod member_bounds;
 mod strays;
 #[cfg(test)]
@@ -39,6 +41,7 @@ mod tests;
 
 use ahead::Ahead;
 use documents::ByParts;
+pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
 use strays::Strays;
 
@@ -83,6 +86,10 @@ pub struct Scan {
     seeks: Mutex<Option<(u64, Arc<Vec<Seek>>)>>,
     /// What finds rows beside orders of columns.
     finders: Vec<Arc<dyn RowFinder>>,
+    /// The first index that has found rows.
+    index_used: OnceLock<String>,
+    /// Where only the first rows are wanted: a value that enough rows have been found up to.
+    last_wanted: Mutex<Option<ScalarValue>>,
     /// For each predicate.
     tallies: Vec<Tally>,
     /// For each predicate, what asks for parts of documents in its place.
@@ -95,6 +102,14 @@ pub struct Scan {
     /// Streams that have been made, and those that are still read.
     streams: AtomicUsize,
     readers: AtomicUsize,
+}
+
+impl Drop for Scan {
+    fn drop(&mut self) {
+        if *self.streams.get_mut() > 0 {
+            self.source.scanned(&self.spec.table, self.index_used.get().map(String::as_str), &self.counters);
+        }
+    }
 }
 
 /// The verdicts of pruning, kept until a dynamic filter changes.
@@ -162,6 +177,8 @@ impl Scan {
             indexed,
             seeks: Mutex::default(),
             finders,
+            index_used: OnceLock::new(),
+            last_wanted: Mutex::default(),
             rows_given: AtomicUsize::new(0),
             streams: AtomicUsize::new(0),
             readers: AtomicUsize::new(0),
@@ -317,11 +334,15 @@ pub async fn undeleted_rows(
     })
 }
 
-/// What there is to read, in no order.
+/// What there is to read.
 fn all_morsels(spec: &ScanSpec) -> Vec<Morsel> {
     let row_groups = spec.segments().flat_map(Morsel::row_groups);
     let beside = spec.rows().map(|(first, rows)| Morsel::Rows { rows: rows.clone(), first, positions: None });
-    row_groups.chain(beside).collect()
+    let mut morsels: Vec<Morsel> = row_groups.chain(beside).collect();
+    if let Some(first) = &spec.first {
+        first.arrange(&mut morsels, spec);
+    }
+    morsels
 }
 
 /// The ids of `rows` rows from `first` on, as a column.
@@ -442,7 +463,13 @@ impl Reader {
         }
         if let Some(mut positions) = scan.find_by_index(segment, row_group, &mut columns).await? {
             positions.retain(|position| wanted.contains(&(*position as usize)));
-            return self.found(segment, row_group, first_row, part, positions, columns).await;
+            let chosen = self.choose(segment, (row_group, first_row), positions, &mut columns).await?;
+            return self.give_chosen(segment, row_group, chosen, part.is_first(), &mut columns).await;
+        }
+        if let Some(first) = &scan.spec.first
+            && self.first_rows(first, segment, (row_group, first_row), &mut columns).await?
+        {
+            return Ok(());
         }
         let (rows, looked_at) = (segment.row_groups[row_group].rows as usize, wanted.len());
         let undeleted = undeleted_rows(segment, row_group, first_row, &wanted, &scan.deleted, scan.source.as_ref()).await?;

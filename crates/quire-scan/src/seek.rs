@@ -31,7 +31,7 @@ const RANGE_SHARE_MAX: f64 = 0.25;
 pub(crate) struct Seek {
     /// The column's position in the table.
     pub(crate) column: usize,
-    index: String,
+    pub(crate) index: String,
     wanted: Wanted,
     /// Whether it is looked for only where rows lie in the column's order.
     pub(crate) only_where_sorted: bool,
@@ -196,7 +196,7 @@ impl Bound {
 }
 
 /// Types whose values an order compares just as predicates do. Zero has two signs as a float, and an interval many forms.
-fn is_searched(ty: SqlType) -> bool {
+pub(crate) fn is_searched(ty: SqlType) -> bool {
     !matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Interval | SqlType::Array(_) | SqlType::Composite(_)) && !ty.has_own_order()
 }
 

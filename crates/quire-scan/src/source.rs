@@ -10,7 +10,7 @@ use quire_segment::Member;
 use quire_types::json::Told;
 use quire_types::{ColumnDef, ColumnId, PageError, SegmentMeta, TableDef};
 
-use crate::Order;
+use crate::{Order, ScanCounters};
 
 /// Where a column's page was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,6 +150,9 @@ pub trait ColumnSource: Send + Sync + 'static {
 
     /// Keeps such a page for as long as there is room.
     fn keep(&self, _segment: &SegmentMeta, _row_group: usize, _part: ColumnId, _page: ArrayRef) {}
+
+    /// A scan is over; `index` is the first that found rows for it.
+    fn scanned(&self, _table: &TableDef, _index: Option<&str>, _counters: &ScanCounters) {}
 
     /// The column that the rows of each of a segment's row groups ascend by, NULLs last; `None` when nobody says.
     fn sorted_by(&self, _segment: &SegmentMeta) -> Result<Option<ColumnId>, ScanError> {

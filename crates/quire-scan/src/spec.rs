@@ -14,7 +14,7 @@ use quire_types::{Datum, RowId, SegmentMeta, TableDef, TableView};
 use roaring::RoaringTreemap;
 
 use crate::like::with_patterns;
-use crate::{BuildKeys, KeyRanges, Part};
+use crate::{BuildKeys, FirstRows, KeyRanges, Part};
 
 /// Rows that the session's own transaction has written and not committed.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +71,8 @@ pub struct ScanSpec {
     /// The ranges of this scan's key, when each stream is to give its rows in ascending order of it, and no two streams rows with the
     /// same.
     pub ordered: Option<Arc<KeyRanges>>,
+    /// When rows that come after so many others in the order of a column need not be given. Never with `ordered` or `limit`.
+    pub first: Option<FirstRows>,
 }
 
 /// One conjunct, evaluated on the columns it names and no others.

@@ -14,6 +14,7 @@ pub(crate) struct SessionId(pub(crate) u64);
 /// What a lock is called. A pair of ints is never equal to a bigint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
+    pub(crate) database: u32,
     pub(crate) key: i64,
     pub(crate) is_pair: bool,
 }
@@ -160,6 +161,17 @@ impl LockTable {
         Answer::Waits
     }
 
+    /// For each lock who has it, once for each mode, and then who waits for it: these with `false`.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (Key, Mode, SessionId, bool)> {
+        self.locks.iter().flat_map(|(key, lock)| {
+            let held = lock.holders.iter().flat_map(|(session, times)| {
+                let modes = [(Mode::Shared, times.shared), (Mode::Exclusive, times.exclusive)];
+                modes.into_iter().filter(|(_, times)| *times > 0).map(|(mode, _)| (*key, mode, *session, true))
+            });
+            held.chain(lock.waits.iter().map(|wait| (*key, wait.mode, wait.asked.session, false)))
+        })
+    }
+
     /// Whether a session waits.
     pub(crate) fn waits(&self, session: SessionId) -> bool {
         self.sessions.get(&session).is_some_and(|session| session.waits_for.is_some())
@@ -266,7 +278,7 @@ mod tests {
     use super::*;
 
     fn key(key: i64) -> Key {
-        Key { key, is_pair: false }
+        Key { database: 0, key, is_pair: false }
     }
 
     /// A session's only request, or its latest: tests number them by lock.

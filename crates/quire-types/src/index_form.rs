@@ -60,9 +60,9 @@ pub enum IndexMethod {
     Hash,
     /// By ranges, coarsely.
     Brin,
-    /// By what is in a value. Like the next ones it is kept as a definition, and finds nothing here.
+    /// By what is in a value.
     Gin,
-    /// By where a value lies.
+    /// By where a value lies. Like the next ones it is kept as a definition, and finds nothing here.
     Gist,
     /// Likewise, in parts that do not overlap.
     Spgist,
@@ -71,8 +71,8 @@ pub enum IndexMethod {
 }
 
 impl IndexMethod {
-    /// Whether rows are found by it.
-    pub fn is_served(self) -> bool {
+    /// Whether rows are found by their whole keys, with `=`.
+    pub fn is_ordered(self) -> bool {
         match self {
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin => true,
             IndexMethod::Gin | IndexMethod::Gist | IndexMethod::Spgist | IndexMethod::Bloom => false,

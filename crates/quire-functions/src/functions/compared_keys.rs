@@ -1,15 +1,19 @@
 //! What values are compared, grouped and ordered by where the bytes in which they are kept would not do.
 
-use arrow::array::{ArrayRef, AsArray};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use quire_types::SqlType;
 
+use super::canonical::{canonical_array, has_twins};
 use super::citext::{citext_key, citext_keys};
 use super::hstore::{hstore_key, hstore_keys};
 use super::jsonb::{jsonb_key, jsonb_keys};
 use super::records::row_key;
 use super::text_search::{tsquery_key, tsquery_keys, tsvector_key, tsvector_keys};
+use crate::json::with_fewest_digits;
 
 /// The keys of an expression's values, which are of a composite type or one that [has keys](SqlType::has_keys).
 pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
@@ -23,7 +27,7 @@ pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
     }
 }
 
-/// Those of a column.
+/// Those of a column. Keys of a composite type tell which values are equal, and only of [some types](is_spelled_once); not their order.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     let column = column.as_string_view();
     match ty {
@@ -31,11 +35,37 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
         SqlType::Hstore => hstore_keys(column),
         SqlType::Tsvector => tsvector_keys(column),
         SqlType::Tsquery => tsquery_keys(column),
+        SqlType::Composite(_) => respelled(column, without_last_nulls),
         _ => jsonb_keys(column),
     }
 }
 
 /// The Arrow type of a type's keys.
 pub fn key_type(ty: SqlType) -> DataType {
-    if ty == SqlType::Citext { DataType::Utf8View } else { DataType::BinaryView }
+    if matches!(ty, SqlType::Citext | SqlType::Composite(_)) { DataType::Utf8View } else { DataType::BinaryView }
+}
+
+/// A column with one of each set of equal values in the place of the others. Unlike keys, these are values of the type and can be shown.
+pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
+    match ty {
+        SqlType::Citext | SqlType::Composite(_) => compared_keys(column, ty),
+        SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
+        _ => canonical_array(column),
+    }
+}
+
+/// Whether equal values of a type have the same text.
+pub fn is_spelled_once(ty: SqlType) -> bool {
+    let ty = ty.element().unwrap_or(ty);
+    let has_digits = matches!(ty, SqlType::Exact(Some(_)));
+    has_digits || !(has_twins(&ty.arrow()) || ty.has_own_order() || matches!(ty, SqlType::Interval | SqlType::Composite(_)))
+}
+
+fn respelled(column: &StringViewArray, spelling: fn(&str) -> String) -> ArrayRef {
+    Arc::new(column.iter().map(|value| value.map(spelling)).collect::<StringViewArray>())
+}
+
+/// A row that was stored before attributes were added to its type has fewer parts than an equal one of today.
+fn without_last_nulls(row: &str) -> String {
+    format!("{})", row.strip_suffix(')').unwrap_or(row).trim_end_matches(','))
 }

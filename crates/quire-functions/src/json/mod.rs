@@ -17,13 +17,15 @@ mod write;
 pub(crate) use write::{array, object};
 
 mod order;
-pub(crate) use order::{contains, first_key_of, sort_key};
+pub(crate) use order::{contains, first_key_of, sort_key, with_fewest_digits};
 
 mod change;
 pub(crate) use change::{Change, at_path, concatenated, delete_at, delete_keys, delete_path, set, without_nulls};
 
 mod path;
 pub(crate) use path::{Head, Method, Node, Path, Step, path_text};
+
+pub(crate) mod terms;
 
 mod pretty;
 pub(crate) use pretty::pretty;

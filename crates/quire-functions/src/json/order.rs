@@ -95,6 +95,18 @@ fn write_number(number: &str, out: &mut Vec<u8>) {
     }
 }
 
+/// The value without the zeros that end the fractions of its numbers: equal values have the same text then.
+pub(crate) fn with_fewest_digits(value: &str) -> String {
+    let joined = |parts: Vec<String>| parts.join(", ");
+    match kind(value) {
+        _ if !value.contains('.') => value.to_string(),
+        Kind::Number => value.trim_end_matches('0').trim_end_matches('.').to_string(),
+        Kind::Array => format!("[{}]", joined(items(value).map(with_fewest_digits).collect())),
+        Kind::Object => format!("{{{}}}", joined(members(value).map(|(key, value)| format!("{key}: {}", with_fewest_digits(value))).collect())),
+        _ => value.to_string(),
+    }
+}
+
 /// Whether two scalars are equal.
 fn are_equal(one: &str, other: &str) -> bool {
     if one == other {

@@ -14,13 +14,13 @@ use quire_types::SegmentMeta;
 
 use super::{Reader, Scan, Slice};
 use crate::branches::any_branch;
-use crate::morsel::{Part, implicit_first, may_have_deletes};
+use crate::morsel::{implicit_first, may_have_deletes};
 use crate::seek::Seek;
 use crate::{Order, ScanCounters, ScanError};
 
 /// Found rows are few when they are at most one in so many. Taking rows one by one costs several times as much as comparing
 /// them in a row, so for more of them all are looked at.
-const ROWS_PER_FOUND: usize = 32;
+pub(super) const ROWS_PER_FOUND: usize = 32;
 
 impl Scan {
     /// What the predicates look for in columns that indexes begin with, with dynamic filters as they are now.
@@ -55,6 +55,7 @@ impl Scan {
         let group = &segment.row_groups[row_group];
         for finder in &self.finders {
             if let Some(found) = finder.positions(segment, row_group, (group.rows as usize / ROWS_PER_FOUND).max(1)).await? {
+                self.index_used.get_or_init(|| finder.index().to_string());
                 return Ok(Some(found));
             }
         }
@@ -79,6 +80,7 @@ impl Scan {
             let Some(order) = order else { continue };
             let most = (values.len() / ROWS_PER_FOUND).max(1);
             if let Some(found) = seek.positions(&order, &values, most)? {
+                self.index_used.get_or_init(|| seek.index.clone());
                 return Ok(Some(found));
             }
         }
@@ -123,17 +125,32 @@ impl Scan {
     }
 }
 
+/// Some rows of a row group, and which of them satisfy every predicate.
+pub(super) struct Chosen {
+    /// How many were looked at, deleted ones among them.
+    found: usize,
+    positions: UInt32Array,
+    /// Columns of just these rows.
+    taken: HashMap<usize, ArrayRef>,
+    slices: Vec<Slice>,
+}
+
+impl Chosen {
+    /// How many satisfy them.
+    pub(super) fn left(&self) -> usize {
+        self.slices.iter().map(Slice::survivors).sum()
+    }
+}
+
 impl Reader {
-    /// Gives those of the rows at some positions of a part that satisfy every predicate.
-    pub(super) async fn found(
+    /// Evaluates the predicates on the rows at some positions of a row group: its number, and how many rows of the segment are before it.
+    pub(super) async fn choose(
         &mut self,
         segment: &Arc<SegmentMeta>,
-        row_group: usize,
-        first_row: u64,
-        part: Part,
+        (row_group, first_row): (usize, u64),
         positions: Vec<u32>,
-        mut columns: HashMap<usize, ArrayRef>,
-    ) -> Result<(), ScanError> {
+        columns: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<Chosen, ScanError> {
         let scan = self.scan.clone();
         let found = positions.len();
         let mut taken: HashMap<usize, ArrayRef> = HashMap::with_capacity(scan.filter_columns.len() + scan.payload_columns.len());
@@ -143,7 +160,7 @@ impl Reader {
         };
         let mut slices = vec![];
         if !positions.is_empty() {
-            scan.read_columns(segment, row_group, &scan.filter_columns, &mut columns).await?;
+            scan.read_columns(segment, row_group, &scan.filter_columns, columns).await?;
             for &index in &scan.filter_columns {
                 taken.insert(index, take(&columns[&index], &positions, None)?);
             }
@@ -152,7 +169,21 @@ impl Reader {
             }
             slices = self.select_slices(0..positions.len(), None, &taken)?;
         }
-        let left: usize = slices.iter().map(Slice::survivors).sum();
+        Ok(Chosen { found, positions, taken, slices })
+    }
+
+    /// Gives those that satisfy them. What is counted by row groups is counted with the first part of one.
+    pub(super) async fn give_chosen(
+        &mut self,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        chosen: Chosen,
+        is_first_part: bool,
+        columns: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<(), ScanError> {
+        let scan = self.scan.clone();
+        let left = chosen.left();
+        let Chosen { found, positions, mut taken, slices } = chosen;
         ScanCounters::add(&scan.counters.rows_by_index, found);
         ScanCounters::add(&scan.counters.rows_scanned, found);
         ScanCounters::add(&scan.counters.rows_filtered, found - left);
@@ -160,11 +191,11 @@ impl Reader {
         scan.counters.touched(scan.filter_columns.iter().filter_map(|index| columns.get(index)), found, rows);
         scan.read_row_groups.fetch_add(1, Ordering::Relaxed);
         if left == 0 {
-            ScanCounters::add(&scan.counters.row_groups_filtered, usize::from(part.is_first()));
+            ScanCounters::add(&scan.counters.row_groups_filtered, usize::from(is_first_part));
             return Ok(());
         }
         scan.survived_row_groups.fetch_add(1, Ordering::Relaxed);
-        scan.read_columns(segment, row_group, &scan.payload_columns, &mut columns).await?;
+        scan.read_columns(segment, row_group, &scan.payload_columns, columns).await?;
         scan.counters.touched(scan.payload_columns.iter().filter_map(|index| columns.get(index)), left, rows);
         for &index in &scan.payload_columns {
             taken.insert(index, take(&columns[&index], &positions, None)?);

@@ -51,6 +51,9 @@ pub(crate) const OWNER: u32 = quire_types::FIRST_ROLE.0.0;
 pub(crate) const PG_CATALOG: SchemaId = SchemaId(11);
 
 pub(crate) const INFORMATION_SCHEMA: SchemaId = SchemaId(13_960);
+/// The schemas that every database has. There is nothing in `pg_toast`.
+pub(crate) const SYSTEM_SCHEMAS: [(SchemaId, &str); 3] =
+    [(SchemaId(99), "pg_toast"), (PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];
 
 /// The schema of the session's temporary tables, in its own view of the catalog: the last id below those of users' objects.
 pub(crate) const TEMP_SCHEMA: SchemaId = SchemaId(16_383);

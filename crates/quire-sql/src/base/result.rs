@@ -109,11 +109,18 @@ pub struct Rows {
 pub(crate) struct Run {
     /// They are there, and few: to write them out takes no time.
     pub(crate) is_at_hand: bool,
+    /// From a BINARY cursor.
+    pub(crate) is_binary: bool,
     /// Of the statement that gives them.
     pub(crate) lifetime: Option<Lifetime>,
 }
 
 impl Rows {
+    /// Whether they go in binary to a client that has not said how it wants them.
+    pub fn is_binary(&self) -> bool {
+        self.run.is_binary
+    }
+
     /// What `make` makes of the rows, and it does so where statements run. Ends with 57014 when the statement is stopped, whether or not it
     /// takes notice.
     pub fn made_into<T: Send + 'static>(

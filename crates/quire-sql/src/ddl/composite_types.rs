@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
+use quire_functions::functions::is_spelled_once;
 use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeId, TypeKind};
 
 use crate::SqlError;
+use crate::ddl::index_forms::type_of;
 use crate::names::dependencies::described;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
@@ -50,19 +52,30 @@ pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError>
     }
 }
 
-/// Whether a column has rows, or arrays of them.
-pub(super) fn of_rows(ty: SqlType) -> bool {
-    matches!(ty.element().unwrap_or(ty), SqlType::Composite(_))
+/// 0A000 for a type of a unique key whose values may be equal and be kept in different texts: keys are told apart by what is kept.
+pub(super) fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
+    match (ty, ty.element()) {
+        (SqlType::Composite(id), _) => check_key_attributes(&catalog.attributes(id).unwrap_or_default()),
+        (_, Some(SqlType::Composite(_))) => Err(SqlError::unsupported("a unique key over arrays of a composite type")),
+        _ => Ok(()),
+    }
 }
 
-/// 0A000: such values may be equal and be kept in different texts, and keys are told apart by what is kept.
-pub(super) fn unique_rows() -> SqlError {
-    SqlError::unsupported("a unique key over values of a composite type")
+fn check_key_attributes(attributes: &[AttributeDef]) -> Result<(), SqlError> {
+    let Some(attribute) = attributes.iter().find(|attribute| attribute.is_dropped || !is_spelled_once(attribute.ty)) else { return Ok(()) };
+    let what = if attribute.is_dropped { "a dropped attribute".into() } else { format!("an attribute of type {}", attribute.ty.name()) };
+    Err(SqlError::unsupported(format!("a unique key over a composite type with {what}")))
 }
 
-pub(super) fn check_unique_keys(table: &TableDef) -> Result<(), SqlError> {
-    let mut columns = table.unique_keys().flat_map(|(_, _, columns)| columns).filter_map(|id| table.column(*id));
-    if columns.any(|column| of_rows(column.ty)) { Err(unique_rows()) } else { Ok(()) }
+/// The types of what a table's unique keys are over.
+fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
+    let columns = table.unique_keys().flat_map(|(_, _, columns)| columns).filter_map(|id| table.column(*id));
+    let computed = table.constraints.iter().filter_map(|constraint| constraint.kind.unique_form()).flat_map(|form| &form.keys);
+    columns.map(|column| column.ty).chain(computed.map(|key| type_of(table, key)))
+}
+
+pub(super) fn check_unique_keys(catalog: &Catalog, table: &TableDef) -> Result<(), SqlError> {
+    key_types(table).try_for_each(|ty| check_key_type(catalog, ty))
 }
 
 /// Whether an attribute is of a domain, or of one over it.
@@ -115,6 +128,9 @@ impl StatementContext {
         };
         for change in changes {
             self.alter_attribute(&was, &mut attributes, change, transaction)?;
+        }
+        if transaction.catalog().tables.values().any(|table| key_types(table).any(|ty| ty == SqlType::Composite(was.id))) {
+            check_key_attributes(&attributes)?;
         }
         let now = Arc::new(TypeDef { kind: TypeKind::Composite(attributes), ..was.as_ref().clone() });
         transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now) }))

@@ -9,7 +9,7 @@ use crate::SqlError;
 use crate::base::builtin::{BTREE_GIN, BTREE_GIST};
 use crate::base::errors::datafusion_error;
 use crate::base::result::WireType;
-use crate::ddl::composite_types::{of_rows, unique_rows};
+use crate::ddl::composite_types::check_key_type;
 use crate::planner::immutability::is_immutable;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::wire_type::wire_type;
@@ -41,13 +41,8 @@ impl StatementContext {
         for constraint in &mut table.constraints {
             if let ConstraintKind::Index { form: Some(form), unique, .. } = &mut constraint.kind {
                 self.settle_form(&as_it_is, form)?;
-                if *unique && form.keys.iter().any(|key| of_rows(type_of(&as_it_is, key))) {
-                    return Err(unique_rows());
-                }
-                // What documents are compared by does not tell how they were written.
-                let document = form.keys.iter().map(|key| type_of(&as_it_is, key)).find(|ty| ty.is_document() && ty.has_keys());
-                if let Some(ty) = document.filter(|_| *unique && !form.is_over_columns()) {
-                    return Err(SqlError::unsupported(format!("a unique index of this kind with a key of type {}", ty.name())));
+                for key in form.keys.iter().filter(|_| *unique) {
+                    check_key_type(&self.cell.catalog(), type_of(&as_it_is, key))?;
                 }
             }
         }
@@ -143,7 +138,7 @@ impl StatementContext {
     }
 }
 
-fn type_of(table: &TableDef, key: &IndexKey) -> SqlType {
+pub(super) fn type_of(table: &TableDef, key: &IndexKey) -> SqlType {
     match &key.part {
         KeyPart::Column(id) => table.column(*id).map_or(SqlType::Text, |column| column.ty),
         KeyPart::Expression { ty, .. } => *ty,

@@ -5,6 +5,7 @@
 //! written for either.
 
 use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
+use quire_functions::functions::has_terms;
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 
 use crate::SqlError;
@@ -28,6 +29,7 @@ use crate::syntax::exclusions::Exclusion;
 use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
 use crate::syntax::pg_statement::DropIndexes;
 use crate::syntax::tokens_ddl::{ONLY, collation_and_class};
+use crate::transaction::progress::{Progress, Work};
 use crate::transaction::state::Transaction;
 
 /// Columns of an index, as in Postgres.
@@ -70,10 +72,15 @@ impl StatementContext {
             }
             return Err(relation_exists(name));
         }
-        if !form.method.is_served() {
-            self.notice("NOTICE", "0A000", why_not_served(&form, &table));
+        if !is_served(&form, &table) {
+            let method = method_name(form.method);
+            let message = format!("access method \"{method}\" makes no search of this kind faster yet: the index is only a definition");
+            self.notice("NOTICE", "0A000", message);
         }
         alteration.builder.index(name, create.unique, form);
+        let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
+        let rows = self.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
+        let _shown = self.cell.showing(Progress::new(work, Some(table.id), rows));
         self.carry_out(alteration, transaction).await?;
         if !table.inheritance.children.is_empty() && !is_only {
             self.pass_on_constraints(&table, transaction).await?;
@@ -218,17 +225,14 @@ impl TableBuilder<'_> {
     }
 }
 
-/// What an index of a kind that nothing is found by is told with.
-fn why_not_served(form: &IndexForm, table: &TableDef) -> String {
-    let is_document = |key: &IndexKey| match key.part {
-        KeyPart::Column(id) => table.column(id).is_some_and(|column| column.ty == SqlType::Jsonb),
-        KeyPart::Expression { .. } => false,
+/// Whether rows are found by an index.
+fn is_served(form: &IndexForm, table: &TableDef) -> bool {
+    let is_searched = |key: &IndexKey| match key.part {
+        KeyPart::Column(id) => table.column(id).is_some_and(|column| has_terms(column.ty)),
+        // Its type is not settled yet; a class is named for what is not served, as for trigrams.
+        KeyPart::Expression { .. } => key.class.as_ref().is_none_or(|class| class.starts_with("jsonb") || class == "array_ops"),
     };
-    let method = method_name(form.method);
-    match form.method == IndexMethod::Gin && form.keys.iter().all(is_document) {
-        true => format!("members of documents are found without access method \"{method}\": the index is only a definition"),
-        false => format!("access method \"{method}\" makes no search faster yet: the index is only a definition"),
-    }
+    form.method.is_ordered() || form.method == IndexMethod::Gin && form.keys.iter().any(is_searched)
 }
 
 /// The index that a statement describes.

@@ -396,7 +396,7 @@ impl<'a> TableBuilder<'a> {
             let deferrable = deferrable(declared.characteristics.as_ref())?;
             self.def.constraints.push(ConstraintDef { deferrable, not_valid, ..ConstraintDef::new(name, kind) });
         }
-        check_unique_keys(&self.def)?;
+        check_unique_keys(self.resolver.catalog, &self.def)?;
         check_keys(&self.def)?;
         let mut indexes = BTreeSet::new();
         for (_, name, _) in self.def.indexes() {

@@ -13,6 +13,7 @@ use crate::base::errors::datafusion_error;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
 use crate::dml::row_sink::RowSink;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;
 
 /// Rows decoded before they are checked and handed to the writer: large enough to amortize, small enough to stay in the core's cache.
@@ -35,6 +36,7 @@ pub struct CopyIn {
     pub(crate) wanted: Option<Arc<dyn PhysicalExpr>>,
     /// The transaction that the COPY is the whole of; `None` inside a block, whose transaction stays with the session.
     pub(crate) own: Option<Transaction>,
+    pub(crate) progress: Arc<Progress>,
 }
 
 /// Where rows go as they come.
@@ -47,7 +49,8 @@ pub(crate) enum TakenRows {
 
 impl CopyIn {
     pub(crate) fn new(table: Arc<TableDef>, targets: Vec<usize>, binary: bool, decoder: CopyDecoder, taken: TakenRows) -> CopyIn {
-        CopyIn { binary, columns: targets.len(), table, targets, decoder, taken, wanted: None, own: None }
+        let progress = Progress::new(Work::CopyFrom, Some(table.id), 0);
+        CopyIn { binary, columns: targets.len(), table, targets, decoder, taken, wanted: None, own: None, progress }
     }
 
     pub(crate) fn owning(mut self, transaction: Transaction) -> CopyIn {
@@ -56,7 +59,11 @@ impl CopyIn {
     }
 
     pub(crate) async fn take(&mut self, session: &StatementContext, data: &[u8]) -> Result<(), SqlError> {
+        let before = self.decoder.buffered_rows();
         self.decoder.push(data).map_err(|e| self.error(e))?;
+        // Whether WHERE takes a row is known later.
+        let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
+        self.progress.add(Done { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
         if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
             self.write(session).await?;
         }
@@ -73,6 +80,8 @@ impl CopyIn {
         let rows = match &self.wanted {
             Some(condition) => {
                 let truth = condition.evaluate(&rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
+                let taken = truth.as_boolean().true_count() as u64;
+                self.progress.add(Done { bytes: 0, rows: taken, rows_excluded: rows.num_rows() as u64 - taken });
                 filter_record_batch(&rows, truth.as_boolean()).map_err(|error| SqlError::internal(error.to_string()))?
             }
             None => rows,

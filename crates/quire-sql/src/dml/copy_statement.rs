@@ -26,6 +26,7 @@ use crate::syntax::copy::{Copied, CopyOption, CopyStatement, CopyValue};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::queries;
 use crate::syntax::tokens_only::make_only;
+use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -76,6 +77,7 @@ impl StatementContext {
         };
         let mut copy = CopyIn::new(table, targets, binary, decoder, taken);
         copy.wanted = wanted;
+        self.cell.showing(copy.progress.clone());
         Ok(Response::CopyIn(Box::new(copy)))
     }
 
@@ -91,6 +93,15 @@ impl StatementContext {
             DataType::Boolean => Ok(condition),
             _ => Err(SqlError::new("42804", "argument of WHERE must be type boolean")),
         }
+    }
+
+    /// Shows others how far a COPY TO has come.
+    pub(crate) fn copy_progress(&self, what: &Copied, transaction: &Transaction) -> Result<Arc<Progress>, SqlError> {
+        let table = match what {
+            Copied::Query(_) => None,
+            Copied::Table { name, .. } => Some(self.resolver(transaction, &self.search_path()).table(name)?.id),
+        };
+        Ok(self.cell.showing(Progress::new(Work::CopyTo, table, 0)))
     }
 
     /// The statement whose rows a COPY TO gives.
@@ -122,7 +133,7 @@ impl StatementContext {
 }
 
 /// The rows of a statement as a COPY gives them.
-pub(crate) fn copied_out(rows: Rows, options: CopyOptions) -> Result<CopyOut, SqlError> {
+pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progress>) -> Result<CopyOut, SqlError> {
     let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
     let binary = matches!(options.format, CopyFormat::Binary);
     let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style)?;
@@ -130,7 +141,7 @@ pub(crate) fn copied_out(rows: Rows, options: CopyOptions) -> Result<CopyOut, Sq
     let counted = count.clone();
     // Header, then the rows of a batch at once, then the trailer.
     let stream = stream::unfold((encoder, rows.stream, Stage::Header), move |(mut encoder, mut batches, stage)| {
-        let counted = counted.clone();
+        let (counted, progress) = (counted.clone(), progress.clone());
         async move {
             match stage {
                 Stage::Header => {
@@ -141,6 +152,8 @@ pub(crate) fn copied_out(rows: Rows, options: CopyOptions) -> Result<CopyOut, Sq
                     Some(Ok(batch)) => {
                         counted.fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
                         let part = encoder.encode(&batch);
+                        let bytes = part.as_ref().map_or(0, |part| part.bytes.len() as u64);
+                        progress.add(Done { bytes, rows: batch.num_rows() as u64, rows_excluded: 0 });
                         Some((part, (encoder, batches, Stage::Rows)))
                     }
                     Some(Err(error)) => Some((Err(error), (encoder, batches, Stage::Done))),

@@ -345,7 +345,7 @@ pub(crate) fn check_operators(table: &TableDef, form: &IndexForm) -> Result<(), 
             return Err(SqlError::new("42809", format!("operator {operator}({name},{name}) is not commutative"))
                 .with_detail("Only commutative operators can be used in exclusion constraints."));
         }
-        if operator != "=" && form.method.is_served() {
+        if operator != "=" && form.method.is_ordered() {
             return Err(SqlError::new(
                 "42809",
                 format!("operator {operator}({name},{name}) is not a member of operator family \"{name}_ops\""),

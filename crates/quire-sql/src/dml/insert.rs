@@ -321,7 +321,9 @@ impl StatementContext {
         what: &str,
         transaction: &mut Transaction,
     ) -> Result<u64, SqlError> {
+        let removed = writer.removed();
         let mut finished = writer.finish().await?;
+        self.engine.source.usage.written(table.id, finished.rows, removed);
         let astray = std::mem::take(&mut finished.astray);
         self.astray.extend(astray.into_iter().map(|rows| (table.clone(), rows)));
         let (rows, effects) = take_written(table, finished, what, transaction)?;

@@ -148,6 +148,7 @@ impl StatementContext {
         let all: Vec<usize> = columns.iter().chain(wanted.rest.iter().flat_map(|(positions, _)| positions)).copied().collect();
         let lookup = Lookup { source: &self.engine.source, table, view: &view, lsn: scope.view.lsn, own, columns: &all };
         let found = lookup.find(&wanted.key, wanted.unique, &wanted.wanted).await?;
+        self.engine.source.usage.looked_up(table.id, &wanted.key.name, found.iter().map(|found| found.ids.len()).sum());
         let Some((_, values)) = &wanted.rest else { return Ok(found) };
         let shown: Vec<usize> = (0..columns.len()).collect();
         let others: Vec<usize> = (columns.len()..all.len()).collect();

@@ -162,6 +162,11 @@ impl TableWriter {
         ids.into_iter().filter(|id| !self.write.deleted.contains(*id) && self.gone.insert(*id)).count() as u64
     }
 
+    /// How many rows the statement deletes or replaces.
+    pub(crate) fn removed(&self) -> u64 {
+        self.gone.len()
+    }
+
     /// Rows that the statement was to delete stay.
     pub(crate) fn keep(&mut self, ids: impl IntoIterator<Item = u64>) {
         ids.into_iter().for_each(|id| {

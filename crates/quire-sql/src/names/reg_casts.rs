@@ -108,11 +108,11 @@ impl RegType {
                 Some(oid) => Ok(oid),
                 None => user_type_oid(name, catalog, path)?.ok_or_else(|| missing("type", "42704")),
             },
-            RegType::Namespace => match name {
-                "pg_catalog" => Ok(i64::from(builtin::PG_CATALOG.0)),
-                "information_schema" => Ok(i64::from(builtin::INFORMATION_SCHEMA.0)),
-                _ => catalog.schema_by_name(name).map(|s| i64::from(s.id.0)).ok_or_else(|| missing("schema", "3F000")),
-            },
+            RegType::Namespace => {
+                let system = builtin::SYSTEM_SCHEMAS.iter().find(|(_, system)| *system == name).map(|(id, _)| *id);
+                let id = system.or_else(|| catalog.schema_by_name(name).map(|schema| schema.id));
+                id.map(|id| i64::from(id.0)).ok_or_else(|| missing("schema", "3F000"))
+            }
             RegType::Role => {
                 let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(name);
                 catalog.access.role_named(name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", "42704"))

@@ -23,6 +23,11 @@ use crate::transaction::scope::ScopeCell;
 /// The role whose only member is the owner of the database, with its oid. To the log it is that owner itself: nobody else can be a member.
 const DATABASE_OWNER: (RoleId, &str) = (RoleId(6171), "pg_database_owner");
 
+/// The role that an `aclitem` names.
+pub(super) fn role_of_name(access: &Access, name: &str) -> Option<RoleId> {
+    if name == DATABASE_OWNER.1 { Some(DATABASE_OWNER.0) } else { access.role_named(name).map(|role| role.id) }
+}
+
 /// A grant as `aclitem` has it: `role=rights/grantor`, with a star behind what may be given to others.
 fn item(access: &Access, grant: &Grant) -> String {
     let name = |role: RoleId| if role == PUBLIC { String::new() } else { quoted(&role_name(access, role.0.into())) };

@@ -13,7 +13,7 @@ use quire_types::{
     TypeKind, ViewCheck, ViewDef,
 };
 
-use crate::base::builtin::{INFORMATION_SCHEMA, OWNER, PG_CATALOG, TEMP_SCHEMA};
+use crate::base::builtin::{INFORMATION_SCHEMA, OWNER, PG_CATALOG, SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::extension_types;
 use crate::names::inherited::constraints_below;
 use crate::names::materialized_views::{owner, plain_views};
@@ -386,7 +386,6 @@ fn parts_of_composites(catalog: &Catalog) -> Vec<Row> {
 
 /// `pg_namespace`.
 pub(super) fn namespaces(catalog: &Catalog) -> Vec<Row> {
-    let system = [(PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];
     let user = catalog.schemas.values().map(|s| (s.id, s.name.as_str()));
     let row = |(id, name): (SchemaId, &str)| {
         let target = RightsTarget::Schema(id);
@@ -394,5 +393,5 @@ pub(super) fn namespaces(catalog: &Catalog) -> Vec<Row> {
         access::rights_on(catalog, target).into_iter().for_each(|rights| row.insert("nspacl", rights));
         row
     };
-    system.into_iter().chain(user).map(row).collect()
+    SYSTEM_SCHEMAS.into_iter().chain(user).map(row).collect()
 }

@@ -8,7 +8,7 @@ use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
 use crate::pg_catalog::seen::Seen;
 use crate::pg_catalog::{deparse, domains, indexes};
 use crate::postgres::oids::{constraint_oid, index_oid};
-use crate::postgres::operator_classes::operator_oid;
+use crate::postgres::operator_classes::{operator_between, operator_oid};
 use crate::syntax::mentioned_columns;
 
 pub(super) fn attribute_number(table: &TableDef, id: ColumnId) -> i16 {
@@ -64,6 +64,7 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Row> {
                     row.insert("conkey", numbers(key(table, columns)));
                     if let Some(parent) = catalog.tables.get(references) {
                         row.insert("confkey", numbers(key(parent, referenced)));
+                        row.extend(equalities((table, columns), (parent, referenced)));
                         if let Some(index) = referenced_index(parent, referenced) {
                             row.insert("conindid", oid(index));
                         }
@@ -94,6 +95,19 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Row> {
         }
     }
     rows
+}
+
+/// The operators by which a foreign key compares: the referenced columns with its own, and either with themselves.
+fn equalities(own: (&TableDef, &[ColumnId]), referenced: (&TableDef, &[ColumnId])) -> Row {
+    let types = |(table, columns): (&TableDef, &[ColumnId])| columns.iter().filter_map(|id| Some(table.column(*id)?.ty)).collect::<Vec<_>>();
+    let pairs: Vec<_> = types(referenced).into_iter().zip(types(own)).collect();
+    // Where there is none between the two types, its own values are cast to the referenced one.
+    let pairs = pairs.iter().map(|&(key, own)| (key, if operator_between("=", key, own).is_some() { own } else { key }));
+    Row::from([
+        ("conpfeqop", oids(pairs.clone().map(|(key, own)| operator_between("=", key, own).unwrap_or_default()))),
+        ("conppeqop", oids(pairs.clone().map(|(key, _)| operator_oid("=", key)))),
+        ("conffeqop", oids(pairs.map(|(_, own)| operator_oid("=", own)))),
+    ])
 }
 
 /// The index of the key that a foreign key refers to; its columns may stand in another order there.

@@ -7,7 +7,7 @@ use quire_types::{
     TableDef, ViewCheck, ViewDef,
 };
 
-use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG, TEMP_SCHEMA};
+use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::updatable_views::has_instead;
 use crate::pg_catalog::rows::{Row, count, int, text};
@@ -58,8 +58,7 @@ fn yes_or_no(truth: bool) -> &'static str {
 }
 
 fn schemata(catalog: &Catalog) -> Vec<Row> {
-    let system = [(PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];
-    let schemas = catalog.schemas.values().map(|s| (s.id, s.name.as_str())).chain(system);
+    let schemas = catalog.schemas.values().map(|s| (s.id, s.name.as_str())).chain(SYSTEM_SCHEMAS);
     let row = |(id, name): (SchemaId, &str)| {
         let owner = access::owner_name(catalog, RightsTarget::Schema(id));
         Row::from([("catalog_name", text(catalog.own_name())), ("schema_name", text(name)), ("schema_owner", owner)])

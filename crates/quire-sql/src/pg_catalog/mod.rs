@@ -12,6 +12,7 @@ mod constraints;
 pub(crate) mod deparse;
 mod dependencies;
 mod domains;
+mod exploded;
 mod extensions;
 mod function_oids;
 mod functions;
@@ -19,6 +20,7 @@ mod holds;
 pub(crate) mod indexes;
 mod information;
 mod known;
+mod locks;
 mod partitions;
 mod policies;
 mod procs;
@@ -38,6 +40,7 @@ mod triggers;
 mod types;
 pub(crate) mod udf;
 mod updatable;
+mod usage;
 pub(crate) mod values;
 mod viewdef;
 
@@ -74,6 +77,9 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     sequence_functions::register(context, cell);
     session_control::register(context, cell);
     statements::register(context, cell);
+    exploded::register(context, cell);
+    usage::register(context, cell);
+    locks::register(context, client);
     Ok(())
 }
 
@@ -96,8 +102,13 @@ impl SystemSchema {
         async move {
             let Some(relation) = relations::find(self.schema, name) else { return Ok(None) };
             let schema = relation.arrow();
-            if name == "quire_holds" {
-                let rows = holds::rows(&self.client, &self.cell).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
+            let from_storage = match name {
+                "quire_holds" => Some(holds::rows(&self.client, &self.cell).await),
+                "pg_locks" => Some(locks::rows(&self.client).await),
+                _ => None,
+            };
+            if let Some(rows) = from_storage {
+                let rows = rows.map_err(|e| DataFusionError::External(Box::new(e)))?;
                 let batch = rows::batch(relation, &schema, &rows)?;
                 return Ok(Some(Arc::new(MemTable::try_new(schema, vec![vec![batch]])?) as Arc<dyn TableProvider>));
             }
@@ -127,16 +138,8 @@ impl SystemSchema {
             };
             let of_users = match name {
                 // These say more than definitions do.
-                "pg_settings"
-                | "pg_stat_activity"
-                | "pg_stat_statements"
-                | "pg_sequences"
-                | "pg_prepared_statements"
-                | "pg_cursors"
-                | "pg_stat_all_tables"
-                | "pg_stat_user_tables"
-                | "enabled_roles"
-                | "applicable_roles" => make()?,
+                "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
+                _ if name.starts_with("pg_stat") => make()?,
                 _ if is_own_view => make()?,
                 "pg_class" => classes::with_sizes(&seen.known.rows(relation, &path, make)?, &seen)?,
                 _ => seen.known.rows(relation, &path, make)?,
@@ -208,7 +211,11 @@ impl SystemSchema {
             "pg_stat_statements" => statements::rows(&self.cell),
             "pg_prepared_statements" => server::prepared_statements(&self.cell),
             "pg_cursors" => server::cursors(&self.cell),
-            "pg_stat_all_tables" | "pg_stat_user_tables" => server::table_statistics(seen),
+            "pg_stat_all_tables" | "pg_stat_user_tables" | "pg_statio_all_tables" | "pg_statio_user_tables" => usage::tables(seen, &self.cell),
+            "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => usage::indexes(seen.catalog, &self.cell),
+            "pg_stat_database" => usage::databases(seen.catalog, &self.cell),
+            "pg_stat_progress_copy" => server::progress(&self.cell, true),
+            "pg_stat_progress_create_index" => server::progress(&self.cell, false),
             "pg_tables" => server::tables(seen),
             "pg_inherits" => partitions::inherits(seen.catalog),
             "pg_partitioned_table" => partitions::partitioned(seen.catalog),

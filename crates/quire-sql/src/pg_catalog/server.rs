@@ -12,7 +12,8 @@ use crate::pg_catalog::rows::{Row, int, oid, text, texts, truth};
 use crate::pg_catalog::seen::Seen;
 use crate::pg_catalog::{access, indexes, viewdef};
 use crate::postgres::oids::{database_oid, schema_name};
-use crate::transaction::open_sessions::{OpenSession, State};
+use crate::transaction::open_sessions::{OpenSession, Wait};
+use crate::transaction::progress::Work;
 use crate::transaction::scope::ScopeCell;
 
 /// `pg_database`.
@@ -63,17 +64,54 @@ pub(super) fn settings(cell: &ScopeCell) -> Vec<Row> {
     parameters::all().iter().map(row).collect()
 }
 
+/// Whether the session's role may see what another session does.
+fn may_watch(cell: &ScopeCell, catalog: &Catalog, session: &OpenSession) -> bool {
+    let role = cell.identity().map_or(PUBLIC, |identity| identity.current);
+    let has_rights_of = |name: &str| catalog.access.role_named(name).is_some_and(|other| catalog.access.has_rights_of(role, other.id));
+    has_rights_of("pg_read_all_stats") || has_rights_of(&session.user)
+}
+
+/// `pg_stat_progress_copy` or `pg_stat_progress_create_index`: such work of this node's sessions.
+pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
+    let catalog = cell.catalog();
+    let row = |session: Arc<OpenSession>| {
+        let progress = session.progress().filter(|progress| matches!(progress.work, Work::CopyFrom | Work::CopyTo) == of_copies)?;
+        let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));
+        let mut row = Row::from([("pid", int(session.pid)), ("datid", ScalarValue::Int64(database)), ("datname", text(&session.database))]);
+        if !may_watch(cell, &catalog, &session) {
+            return Some(row);
+        }
+        let done = progress.done();
+        row.extend(Row::from([("relid", oid(progress.table.map_or(0, |table| table.0))), ("command", text(progress.work.command()))]));
+        row.extend(match of_copies {
+            true => Row::from([
+                ("type", text("PIPE")),
+                ("bytes_processed", int(done.bytes as i64)),
+                ("bytes_total", int(0)),
+                ("tuples_processed", int(done.rows as i64)),
+                ("tuples_excluded", int(done.rows_excluded as i64)),
+            ]),
+            false => Row::from([
+                ("index_relid", oid(0)),
+                ("phase", text("building index: scanning table")),
+                ("tuples_total", int(progress.rows_expected as i64)),
+                ("tuples_done", int(done.rows as i64)),
+            ]),
+        });
+        Some(row)
+    };
+    cell.open_sessions().all().into_iter().filter_map(row).collect()
+}
+
 /// `pg_stat_activity`: the sessions of this node.
 pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
     let catalog = cell.catalog();
-    let role = cell.identity().map_or(PUBLIC, |identity| identity.current);
     let access = &catalog.access;
-    let sees_all = access.role_named("pg_read_all_stats").is_some_and(|all| access.has_rights_of(role, all.id));
     let row = |session: Arc<OpenSession>| {
         let doing = session.doing();
         let user = access.role_named(&session.user).map(|role| role.id);
         let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));
-        if !sees_all && user.is_none_or(|user| !access.has_rights_of(role, user)) {
+        if !may_watch(cell, &catalog, &session) {
             return Row::from([
                 ("datid", ScalarValue::Int64(database)),
                 ("datname", text(&session.database)),
@@ -83,7 +121,7 @@ pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
                 ("query", text("<insufficient privilege>")),
             ]);
         }
-        let rests = doing.state != State::Active;
+        let (wait_type, wait) = session.wait().map(Wait::names).unzip();
         let (address, port) = session.client.map(|client| (client.ip().to_canonical().to_string(), i64::from(client.port()))).unzip();
         Row::from([
             ("datid", ScalarValue::Int64(database)),
@@ -98,8 +136,8 @@ pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
             ("xact_start", moment(doing.transaction_began)),
             ("query_start", moment(doing.statement_began)),
             ("state_change", moment(Some(doing.since))),
-            ("wait_event_type", ScalarValue::Utf8(rests.then(|| "Client".into()))),
-            ("wait_event", ScalarValue::Utf8(rests.then(|| "ClientRead".into()))),
+            ("wait_event_type", ScalarValue::Utf8(wait_type.map(String::from))),
+            ("wait_event", ScalarValue::Utf8(wait.map(String::from))),
             ("state", text(doing.state.name())),
             ("query", text(doing.text())),
             ("backend_type", text("client backend")),
@@ -148,25 +186,12 @@ pub(super) fn cursors(cell: &ScopeCell) -> Vec<Row> {
             ("name", text(name)),
             ("statement", text(&*cursor.text)),
             ("is_holdable", truth(cursor.is_holdable)),
-            ("is_binary", truth(false)),
+            ("is_binary", truth(cursor.is_binary)),
             ("is_scrollable", truth(cursor.is_scrollable)),
             ("creation_time", moment(Some(cursor.made))),
         ])
     });
     rows.collect()
-}
-
-/// `pg_stat_user_tables`: of what PostgreSQL counts there, the rows that a table has.
-pub(super) fn table_statistics(seen: &Seen<'_>) -> Vec<Row> {
-    let row = |table: &TableDef| {
-        Row::from([
-            ("relid", oid(table.id.0)),
-            ("schemaname", text(schema_name(seen.catalog, table.schema))),
-            ("relname", text(&table.name)),
-            ("n_live_tup", int(seen.view.tables.get(&table.id).map_or(0, |rows| rows.row_count()) as i64)),
-        ])
-    };
-    seen.catalog.tables.values().map(|table| row(table)).collect()
 }
 
 /// Microseconds since 1970 as a `timestamptz`.

@@ -1,5 +1,6 @@
 //! Functions that wait, and those by which one session stops another: `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend`.
 
+use std::hash::{Hash, Hasher};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::pg_catalog::udf::{argument, nothing, register_function, wrong_argument};
 use crate::syntax::session_calls::{AWAITED_SLEEP, SLEEP};
-use crate::transaction::open_sessions::{OpenSession, now};
+use crate::transaction::open_sessions::{OpenSession, Wait, now};
 use crate::transaction::scope::ScopeCell;
 
 /// How often one who waits on a thread of its own looks whether its statement is still wanted, and for what it waits.
@@ -31,13 +32,15 @@ const OWN_END: Duration = Duration::from_secs(10);
 const DAY_SECONDS: f64 = 86_400.0;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
-    register_function(context, cell, SLEEP, DataType::Utf8View, |_, args, _| {
+    register_function(context, cell, SLEEP, DataType::Utf8View, |cell, args, _| {
         let [given] = args else { return Err(SqlError::new("42883", "pg_sleep has one argument")) };
         let pauses = pauses(given)?;
+        let _waiting = cell.own_session().map(|session| session.waits_for(Wait::Sleep));
         pauses.iter().flatten().try_for_each(|pause| wait_here(*pause))?;
         Ok(nothing(pauses.iter().map(Option::is_some)))
     });
-    context.register_udf(AsyncScalarUDF::new(Arc::new(Sleep { signature: Signature::any(1, Volatility::Volatile) })).into_scalar_udf());
+    let sleep = Sleep { signature: Signature::any(1, Volatility::Volatile), session: SessionOf(cell.clone()) };
+    context.register_udf(AsyncScalarUDF::new(Arc::new(sleep)).into_scalar_udf());
     register_function(context, cell, "pg_cancel_backend", DataType::Boolean, |cell, args, _| {
         each_session(args, |pid, _| {
             let Some(session) = cell.open_sessions().find(pid) else { return Ok(not_there(cell, pid)) };
@@ -162,6 +165,25 @@ fn wait_here(pause: Duration) -> Result<(), SqlError> {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Sleep {
     signature: Signature,
+    session: SessionOf,
+}
+
+/// Functions of one session are equal.
+#[derive(Debug)]
+struct SessionOf(Arc<ScopeCell>);
+
+impl PartialEq for SessionOf {
+    fn eq(&self, other: &SessionOf) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for SessionOf {}
+
+impl Hash for SessionOf {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        Arc::as_ptr(&self.0).hash(state);
+    }
 }
 
 impl ScalarUDFImpl for Sleep {
@@ -190,6 +212,7 @@ impl ScalarUDFImpl for Sleep {
 impl AsyncScalarUDFImpl for Sleep {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let pauses = pauses(&args.args[0].to_array(args.number_rows)?).map_err(|e| DataFusionError::External(Box::new(e)))?;
+        let _waiting = self.session.0.own_session().map(|session| session.waits_for(Wait::Sleep));
         for pause in pauses.iter().flatten() {
             clock::sleep(*pause).await;
         }

@@ -23,6 +23,7 @@ use crate::values::Home;
 
 pub(super) fn register(context: &SessionContext) {
     context.register_udf(ScalarUDF::from(Subscripts { signature: Signature::any(1, Volatility::Immutable) }));
+    crate::table::row_places::version_udfs().into_iter().for_each(|udf| context.register_udf(udf));
     context.register_udf(ScalarUDF::from(Oid { signature: Signature::any(1, Volatility::Immutable) }));
 }
 

@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::planner::row_expressions::over_table;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::mentioned_columns::mentioned_columns;
-use crate::table::key_form::{FormParts, KeyForm, searched_form};
+use crate::table::key_form::{FormParts, KeyForm, searched_forms};
 use crate::table::page_reader::PageColumns;
 use crate::table::provider::QuireTable;
 
@@ -58,7 +58,7 @@ pub(crate) fn make_searched(state: &SessionState, plan: &LogicalPlan) -> Result<
             && let Some(source) = scan.source.downcast_ref::<DefaultTableSource>()
             && let Some(table) = source.table_provider.downcast_ref::<QuireTable>()
         {
-            for form in table.def.constraints.iter().filter_map(|constraint| searched_form(constraint.kind.index_form()?)) {
+            for form in table.def.constraints.iter().filter_map(|constraint| constraint.kind.index_form()).flat_map(searched_forms) {
                 let _made = key_form(state, &table.source, &table.def, &form);
             }
         }

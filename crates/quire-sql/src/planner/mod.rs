@@ -68,3 +68,4 @@ pub(crate) mod wide_lists;
 pub(crate) mod window_keys;
 pub(crate) mod windows_in_order;
 pub(crate) mod wire_type;
+pub(crate) mod row_versions;

@@ -23,7 +23,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use quire_functions::functions::{InTypes, exact_array, missing};
 use quire_kit::clock;
 use quire_kit::threads::{self, Apart};
-use quire_types::{FIELD_SQL_TYPE, SqlType, row_types_named_in};
+use quire_types::{Catalog, FIELD_SQL_TYPE, SqlType, row_types_named_in};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -35,7 +35,7 @@ use crate::planner::functional_dependencies::TrueRelations;
 use crate::planner::index_forms;
 use crate::planner::per_row_subqueries::{State, reads_only_catalogs};
 use crate::planner::wire_type::wire_type;
-use crate::planner::{shown_digits, system_columns, wide_lists};
+use crate::planner::{row_versions, shown_digits, system_columns, wide_lists};
 use crate::postgres::builtin_types::row_type_name;
 use crate::syntax::column_names::{name_columns, shown};
 use crate::syntax::planner_form;
@@ -67,8 +67,9 @@ impl Query {
 }
 
 /// The names of a query's columns; it calls its relations by what is wanted of them then.
-fn named(statement: &mut Statement) -> Vec<Option<String>> {
+fn named(statement: &mut Statement, state: &SessionState) -> Vec<Option<String>> {
     let names = name_columns(statement);
+    row_versions::rewrite(statement, || catalog_of(state));
     system_columns::rewrite(statement);
     names
 }
@@ -80,7 +81,7 @@ pub(crate) fn plan(context: &SessionContext, mut statement: Statement) -> Apart<
     let context = context.clone();
     threads::apart("plan", async move {
         let mut state = context.state();
-        let names = named(&mut statement);
+        let names = named(&mut statement, &state);
         Box::pin(prepared(&mut state, &context.state_weak_ref(), planner_form::prepare_expressions(statement)?, &names)).await
     })
 }
@@ -90,7 +91,7 @@ pub(crate) fn plan_shown(context: &SessionContext, mut statement: Statement) -> 
     let context = context.clone();
     threads::apart("plan", async move {
         let mut state = context.state();
-        let names = named(&mut statement);
+        let names = named(&mut statement, &state);
         Box::pin(prepared_shown(&mut state, &context.state_weak_ref(), planner_form::prepare_expressions(statement)?, &names)).await
     })
 }
@@ -100,7 +101,7 @@ pub(crate) fn plan_source(context: &SessionContext, mut statement: Statement) ->
     let context = context.clone();
     threads::apart("plan", async move {
         let mut state = context.state();
-        let names = named(&mut statement);
+        let names = named(&mut statement, &state);
         Box::pin(prepared(&mut state, &context.state_weak_ref(), planner_form::prepare_source(statement)?, &names)).await
     })
 }
@@ -123,9 +124,14 @@ async fn prepared_shown(
     with_columns(plan.map_err(datafusion_error)?, &with_type_names(state, names))
 }
 
+/// The definitions that a statement sees.
+fn catalog_of(state: &SessionState) -> Arc<Catalog> {
+    state.config_options().extensions.get::<InTypes>().map(InTypes::catalog).unwrap_or_default()
+}
+
 /// What is called as the user's type that it is cast to has that type's name.
 fn with_type_names(state: &SessionState, names: &[Option<String>]) -> Vec<Option<String>> {
-    let catalog = state.config_options().extensions.get::<InTypes>().map(InTypes::catalog).unwrap_or_default();
+    let catalog = catalog_of(state);
     let named = |name: &String| {
         let name = catalog.types.named_in(name, |ty| ty.name.clone()).unwrap_or_else(|| name.clone());
         row_types_named_in(&name, |id| row_type_name(&catalog, id.0.into())).unwrap_or(name)
@@ -295,7 +301,7 @@ pub(crate) fn plan_and_optimize(context: &SessionContext, statement: Statement) 
 pub(crate) async fn planned(context: &SessionContext, mut statement: Statement) -> Result<Planned, SqlError> {
     // A copy of the state has all functions in it: one for all that is made of the statement.
     let (mut state, session) = (context.state(), context.state_weak_ref());
-    let names = named(&mut statement);
+    let names = named(&mut statement, &state);
     let query = Box::pin(prepared_shown(&mut state, &session, planner_form::prepare_expressions(statement)?, &names)).await?;
     let (physical, optimized) = physical_plan(&state, &session, &query.plan).await?;
     Ok(Planned { query, physical, optimized })

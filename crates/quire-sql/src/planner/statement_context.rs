@@ -191,7 +191,11 @@ impl StatementContext {
     /// The first row of a query over the current scope.
     pub(crate) async fn first_row(&mut self, query: Box<Query>) -> Result<Option<RecordBatch>, SqlError> {
         let planned = query::plan(&self.context, Statement::Query(queries::first_row(query))).await?;
-        let (_, mut rows) = query::start(&self.context, &planned).await?;
+        let (plan, mut rows) = query::start(&self.context, &planned).await?;
+        // To look for a row that is in the way is all the work that an index takes.
+        if let Some(progress) = self.cell.own_session().and_then(|session| session.progress()).filter(|progress| progress.rows_expected > 0) {
+            progress.follow(plan);
+        }
         while let Some(batch) = rows.next().await {
             let batch = batch.map_err(datafusion_error)?;
             if batch.num_rows() > 0 {

@@ -3,7 +3,7 @@
 use quire_functions::quoted;
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, SchemaId, TableDef, TableId, TypeId};
 
-use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
+use crate::base::builtin::SYSTEM_SCHEMAS;
 use crate::postgres::relations;
 
 /// A database.
@@ -83,12 +83,9 @@ pub(crate) fn system_class_oid(name: &str) -> Option<i64> {
 }
 
 pub(crate) fn namespace_by_oid(catalog: &Catalog, oid: i64) -> Option<String> {
-    match u32::try_from(oid).map(SchemaId) {
-        Ok(PG_CATALOG) => Some("pg_catalog".to_string()),
-        Ok(INFORMATION_SCHEMA) => Some("information_schema".to_string()),
-        Ok(id) => catalog.schemas.get(&id).map(|s| quoted(&s.name)),
-        Err(_) => None,
-    }
+    let id = SchemaId(u32::try_from(oid).ok()?);
+    let system = SYSTEM_SCHEMAS.iter().find(|(system, _)| *system == id).map(|(_, name)| name.to_string());
+    system.or_else(|| catalog.schemas.get(&id).map(|s| quoted(&s.name)))
 }
 
 pub(crate) fn schema_name(catalog: &Catalog, id: SchemaId) -> String {

@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use quire_types::{IndexMethod, SqlType};
 
 use crate::base::builtin::{BTREE_GIST, PG_TRGM};
-use crate::postgres::{fixed_rows, relations};
+use crate::postgres::{fixed_rows, operators, relations};
 use crate::values;
 
 const TEXT: i64 = 25;
@@ -124,17 +124,12 @@ fn read() -> Option<Vec<OperatorClass>> {
 
 /// `pg_operator.oid` of an operator between two values of a type; 0 where a class of an extension has it.
 pub(crate) fn operator_oid(name: &str, ty: SqlType) -> i64 {
-    operator_of(name, compared_as(ty)).unwrap_or_default()
+    operator_between(name, ty, ty).unwrap_or_default()
 }
 
-fn operator_of(name: &str, operand: i64) -> Option<i64> {
-    let batch = fixed_rows::batch(relations::find("pg_catalog", "pg_operator")?).ok()??;
-    let number = |name: &str| batch.column_by_name(name).and_then(|c| c.as_primitive_opt::<Int64Type>());
-    let (oid, left, right) = (number("oid")?, number("oprleft")?, number("oprright")?);
-    let names = cast(batch.column_by_name("oprname")?, &DataType::Utf8).ok()?;
-    let names = names.as_string_opt::<i32>()?;
-    let is_it = |row: &usize| names.value(*row) == name && left.value(*row) == operand && right.value(*row) == operand;
-    (0..batch.num_rows()).find(is_it).map(|row| oid.value(row))
+/// Likewise between values of two types, if there is one.
+pub(crate) fn operator_between(name: &str, left: SqlType, right: SqlType) -> Option<i64> {
+    operators::oid(name, compared_as(left), compared_as(right))
 }
 
 /// The type whose operators serve one: a varchar is compared as text, a network as an address, and all arrays alike, as all enums, ranges and rows are.

@@ -13,6 +13,7 @@ use crate::values;
 
 /// An operator between two operands.
 pub(crate) struct BuiltIn {
+    oid: i64,
     pub(crate) name: String,
     left: i64,
     right: i64,
@@ -28,7 +29,9 @@ fn read() -> Option<Vec<BuiltIn>> {
     let text = |name: &str| cast(batch.column_by_name(name)?, &DataType::Utf8).ok();
     let (left, right, names, functions) = (number("oprleft")?, number("oprright")?, text("oprname")?, text("oprcode")?);
     let (names, functions) = (names.as_string_opt::<i32>()?, functions.as_string_opt::<i32>()?);
+    let oids = number("oid")?;
     let operator = |row: usize| BuiltIn {
+        oid: oids.value(row),
         name: names.value(row).to_string(),
         left: left.value(row),
         right: right.value(row),
@@ -43,6 +46,11 @@ impl BuiltIn {
         let ty = |oid: i64| values::sql_type_of_oid(u32::try_from(oid).ok()?);
         ty(self.left).zip(ty(self.right))
     }
+}
+
+/// That of the operator between the types with these oids.
+pub(super) fn oid(name: &str, left: i64, right: i64) -> Option<i64> {
+    ALL.iter().find(|operator| operator.left == left && operator.right == right && operator.name == name).map(|operator| operator.oid)
 }
 
 /// The operator that a function serves, if it serves one.

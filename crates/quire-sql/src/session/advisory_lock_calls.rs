@@ -26,6 +26,7 @@ use crate::session::transaction_block::Block;
 use crate::syntax::bound_parameters::parameter_number;
 use crate::syntax::casts::cast_to;
 use crate::syntax::column_names::name_columns;
+use crate::transaction::open_sessions::Wait;
 
 impl Session {
     /// 57P01 when the session has lost its locks. Asked before each statement of a session that has any: the next one must not do unguarded what
@@ -100,7 +101,7 @@ impl Session {
 
     /// Takes a lock, or gives it back, as the function of that name says. Whether that was possible.
     async fn one_lock(&mut self, name: &str, key: i64, is_pair: bool) -> Result<bool, SqlError> {
-        let lock = AdvisoryLock { key, is_pair, is_shared: name.ends_with("_shared") };
+        let lock = AdvisoryLock { key, is_pair, is_shared: name.ends_with("_shared"), database: self.statement.cell.database() };
         if name.starts_with("pg_advisory_unlock") {
             let had = self.advisory_locks.leave(lock);
             self.advisory_locks.give_back().await;
@@ -112,7 +113,8 @@ impl Session {
         }
         let limit = self.statement.in_force().lock_timeout;
         let wish = Wish { lock, of_transaction: name.contains("_xact_"), waits: !name.starts_with("pg_try_"), limit };
-        self.advisory_locks.take(&self.statement.engine.client, wish).await
+        let _waiting = self.listed.shared().waits_for(Wait::AdvisoryLock);
+        self.advisory_locks.take(&self.statement.engine.client, self.listed.pid, wish).await
     }
 
     /// The keys that the arguments of a call give, row by row, and whether each is of two; `None` when one is NULL.

@@ -108,14 +108,14 @@ impl AdvisoryLocks {
     }
 
     /// Takes a lock; false when somebody else has it and the session does not want to wait.
-    pub(super) async fn take(&mut self, client: &StorageClient, wish: Wish) -> Result<bool, SqlError> {
+    pub(super) async fn take(&mut self, client: &StorageClient, pid: i32, wish: Wish) -> Result<bool, SqlError> {
         if self.again(&wish) {
             return Ok(true);
         }
         // What was left of a wait that was cancelled may have ended long ago.
         let held = match self.held.take().filter(|_| self.are_held()) {
             Some(held) => held,
-            None => client.session_locks().await.map_err(client_error)?,
+            None => client.session_locks(pid).await.map_err(client_error)?,
         };
         let held = self.held.insert(held);
         let taken = match (wish.waits, wish.limit) {
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_lock_is_wanted_for_as_long_as_it_was_taken_for() {
-        let lock = |key| AdvisoryLock { key, is_pair: false, is_shared: false };
+        let lock = |key| AdvisoryLock { key, is_pair: false, is_shared: false, database: quire_types::FIRST_DATABASE.0 };
         let mut locks = AdvisoryLocks { of_transaction: vec![lock(1), lock(2), lock(3)], ..AdvisoryLocks::default() };
         locks.of_session.insert(lock(1), 1);
         assert!(locks.again(&Wish { lock: lock(1), of_transaction: false, waits: true, limit: None }));

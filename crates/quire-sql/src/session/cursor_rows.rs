@@ -23,6 +23,7 @@ pub(crate) struct Cursor {
     /// Each has the ids of the rows that it locks behind its columns.
     pub(crate) rows: Arc<CursorRows>,
     pub(crate) locks_rows: bool,
+    pub(crate) is_binary: bool,
     /// WITH HOLD: it outlives its transaction when that commits.
     pub(crate) is_held: bool,
     /// Its transaction has committed.

@@ -32,9 +32,6 @@ impl Session {
         let (Some(name), Some(query)) = (declare.names.first().map(fold), declare.for_query) else {
             return Err(SqlError::syntax("DECLARE needs a name and a query"));
         };
-        if declare.binary == Some(true) {
-            return Err(SqlError::unsupported("DECLARE BINARY CURSOR"));
-        }
         for (given, what, detail) in [
             (declare.hold, "DECLARE CURSOR WITH HOLD", "Holdable cursors must be READ ONLY."),
             (declare.scroll, "DECLARE SCROLL CURSOR", "Scrollable cursors must be READ ONLY."),
@@ -66,10 +63,10 @@ impl Session {
         let rows = Arc::new(Mutex::new(ScrolledRows::new(rows.stream, behind).standing_at(place.clone())));
         let is_held = declare.hold == Some(true);
         let is_scrollable = declare.scroll == Some(true);
-        let locks_rows = place.is_some();
-        let listed = ListedCursor { text: self.source.clone(), is_holdable: is_held, is_scrollable, place, made: open_sessions::now() };
+        let (locks_rows, is_binary) = (place.is_some(), declare.binary == Some(true));
+        let listed = ListedCursor { text: self.source.clone(), is_holdable: is_held, is_scrollable, is_binary, place, made: open_sessions::now() };
         self.statement.cell.listed.lock().cursors.insert(name.clone(), listed);
-        self.cursors.insert(name, Cursor { columns, rows, locks_rows, is_held, is_kept: is_held && !self.statement.is_in_block });
+        self.cursors.insert(name, Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block });
         Ok(Response::Complete("DECLARE CURSOR".into()))
     }
 
@@ -143,7 +140,7 @@ impl Session {
         let columns = cursor.columns.clone();
         let stream = wanted_rows(cursor.rows.clone(), wanted, columns.len());
         let style = self.statement.in_force().planning.style;
-        Rows { columns, style, stream, tag: "FETCH", counted: true, run: Run::default() }
+        Rows { columns, style, stream, tag: "FETCH", counted: true, run: Run { is_binary: cursor.is_binary, ..Run::default() } }
     }
 
     /// CLOSE name, CLOSE ALL.

@@ -233,8 +233,9 @@ impl Session {
     async fn copy_to(&mut self, copy: &CopyStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let options = self.statement.copy_options(copy)?;
         let statement = self.statement.copied(&copy.what, transaction)?;
+        let progress = self.statement.copy_progress(&copy.what, transaction)?;
         match Box::pin(self.run_statement(statement, transaction)).await? {
-            Response::Rows(rows) => copied_out(rows, options).map(Response::CopyOut),
+            Response::Rows(rows) => copied_out(rows, options, progress).map(Response::CopyOut),
             _ => Err(SqlError::new("0A000", "COPY query must have a RETURNING clause")),
         }
     }

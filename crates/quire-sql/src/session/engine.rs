@@ -40,6 +40,7 @@ use crate::planner::plan_cache::Plans;
 use crate::session::connection::Session;
 use crate::session::memory_pool::Budget;
 use crate::table::document_parts::DocumentParts;
+use crate::table::index_order::IndexOrder;
 use crate::table::join_keys::JoinKeys;
 use crate::table::page_reader::PageColumns;
 use crate::table::provider::Manifests;
@@ -248,6 +249,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = quire_optimizer::physical_rules(Arc::new(same_scan), Arc::new(scan_in_order));
     let place = rules.iter().position(|rule| rule.name() == "OrderedGrouping").expect("it is the first that replaces operators");
     rules.insert(place, Arc::new(DocumentParts));
+    rules.push(Arc::new(IndexOrder));
     rules.push(Arc::new(JoinKeys));
     rules.push(Arc::new(quire_optimizer::Recursion));
     rules.push(Arc::new(Attend));

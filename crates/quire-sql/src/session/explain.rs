@@ -10,7 +10,8 @@ use crate::base::result::{OutputColumn, WireType};
 use crate::dml::response::Response;
 use crate::planner::query;
 use crate::session::connection::Session;
-use crate::session::explain_format::{Figure, Format, Part};
+use crate::session::explain_format::{Asked, Figure, Part};
+use crate::session::explain_markup::Format;
 use crate::session::show::{setting_text, text_column, text_rows};
 use crate::syntax::modifying_ctes::changes_within;
 use crate::transaction::state::Transaction;
@@ -23,21 +24,10 @@ pub(crate) fn columns(options: Option<&[UtilityOption]>) -> Result<Vec<OutputCol
     Ok(vec![OutputColumn { ty: WireType::Scalar(ty), ..text_column("QUERY PLAN") }])
 }
 
-/// What an EXPLAIN asks for.
-struct Asked {
-    analyze: bool,
-    verbose: bool,
-    /// How many rows were expected.
-    costs: bool,
-    /// How long it took; by default when it runs.
-    summary: bool,
-    format: Format,
-}
-
 impl Asked {
-    /// 42601 for an option that PostgreSQL does not have either. Some of those that it has make no difference here: plans show what they know.
+    /// 42601 for an option that PostgreSQL does not have either. SETTINGS and WAL have nothing to show.
     fn of(options: &[UtilityOption]) -> Result<Asked, SqlError> {
-        let mut asked = Asked { analyze: false, verbose: false, costs: true, summary: false, format: Format::Text };
+        let mut asked = Asked { costs: true, timing: true, ..Asked::default() };
         let (mut summary, mut of_a_run) = (None, None);
         for option in options {
             let name = option.name.value.to_lowercase();
@@ -47,10 +37,13 @@ impl Asked {
                 "costs" => asked.costs = switch(option, &name)?,
                 "summary" => summary = Some(switch(option, &name)?),
                 "format" => asked.format = Format::named(&value(option).unwrap_or_default())?,
-                "buffers" | "settings" => {
-                    switch(option, &name)?;
+                "buffers" => asked.buffers = switch(option, &name)?,
+                "settings" => drop(switch(option, &name)?),
+                "wal" | "timing" => {
+                    let is_on = switch(option, &name)?;
+                    asked.timing = if name == "timing" { is_on } else { asked.timing };
+                    of_a_run = is_on.then(|| name.to_uppercase()).or(of_a_run);
                 }
-                "wal" | "timing" => of_a_run = switch(option, &name)?.then(|| name.to_uppercase()).or(of_a_run),
                 _ => return Err(SqlError::new("42601", format!("unrecognized EXPLAIN option \"{name}\"")).at_span(option.name.span)),
             }
         }
@@ -86,8 +79,9 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     asked.summary |= analyze;
     asked.analyze |= analyze;
     asked.verbose |= verbose;
+    asked.operators = session.statement.settings.lock().get("quire.explain_operators")? == "on";
     let parts = Box::pin(session.explained(*statement, &asked, transaction)).await?;
-    let lines = asked.format.written(parts, asked.verbose, asked.costs);
+    let lines = asked.written(parts);
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
 }
 
@@ -126,14 +120,14 @@ impl Session {
     /// A query's plan, and how it went.
     async fn explained_query(&mut self, statement: Statement, asked: &Asked) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
-        let (planned, physical) = match asked.verbose {
+        let (planned, physical) = match asked.verbose && asked.operators {
             // What it shows is the plan before it was optimized.
             true => Box::pin(query::plan_and_optimize(&self.statement.context, statement)).await?.into_parts(),
             false => Box::pin(self.statement.planned(statement)).await?,
         };
         let planning = began.elapsed();
         let mut parts = vec![];
-        if asked.verbose {
+        if asked.verbose && asked.operators {
             parts.push(Part::Logical(planned.plan.display_indent_schema().to_string()));
         }
         let planning = asked.summary.then_some(Part::Note("Planning Time", Figure::Time(planning)));

@@ -1,15 +1,13 @@
-//! What EXPLAIN tells, as text for people, or as JSON, YAML and XML for programs, in PostgreSQL's outline.
+//! What EXPLAIN tells, as text for people or as a tree of values for programs, in PostgreSQL's outline.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::display::DisplayableExecutionPlan;
-use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
-use quire_types::SqlType;
 
-use crate::SqlError;
-use crate::syntax::column_names::unmarked;
+use crate::session::explain_markup::{Format, Node, Value, count, decimal};
+use crate::session::explain_nodes::{Detail, PlanNode, nodes};
+use crate::session::explain_operators;
 
 /// A part of what there is to tell.
 pub(crate) enum Part {
@@ -25,293 +23,197 @@ pub(crate) enum Part {
     Note(&'static str, Figure),
 }
 
+#[derive(Clone, Copy)]
 pub(crate) enum Figure {
     Count(u64),
     Time(Duration),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
-    Text,
-    Json,
-    Yaml,
-    Xml,
-}
-
-/// A value of the formats for programs.
-enum Value {
-    Text(String),
-    Number(String),
-    Nodes(Vec<Node>),
-}
-
-type Node = Vec<(&'static str, Value)>;
-
-impl Format {
-    /// 22023 for one that PostgreSQL does not have.
-    pub(crate) fn named(name: &str) -> Result<Format, SqlError> {
-        match name.to_lowercase().as_str() {
-            "text" => Ok(Format::Text),
-            "json" => Ok(Format::Json),
-            "yaml" => Ok(Format::Yaml),
-            "xml" => Ok(Format::Xml),
-            _ => Err(SqlError::new("22023", format!("unrecognized value for EXPLAIN option \"format\": \"{name}\""))),
+impl Figure {
+    pub(super) fn line(self, name: &str) -> String {
+        match self {
+            Figure::Count(count) => format!("{name}: {count}"),
+            Figure::Time(time) => format!("{name}: {:.3} ms", time.as_secs_f64() * 1e3),
         }
     }
 
-    pub(crate) fn column_type(self) -> SqlType {
-        if self == Format::Json { SqlType::Json } else { SqlType::Text }
+    pub(super) fn value(self) -> Value {
+        match self {
+            Figure::Count(number) => count(number),
+            Figure::Time(time) => decimal(time.as_secs_f64() * 1e3, 3),
+        }
     }
+}
 
+/// What an EXPLAIN asks for.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Asked {
+    pub(crate) analyze: bool,
+    pub(crate) verbose: bool,
+    /// What was expected.
+    pub(crate) costs: bool,
+    /// How long it took; by default when it runs.
+    pub(crate) summary: bool,
+    /// How long each node took.
+    pub(crate) timing: bool,
+    pub(crate) buffers: bool,
+    /// The engine's operators, in the place of PostgreSQL's nodes: `quire.explain_operators`.
+    pub(crate) operators: bool,
+    pub(crate) format: Format,
+}
+
+impl Asked {
     /// The rows of the answer: a line each, or all in one.
-    pub(crate) fn written(self, parts: Vec<Part>, verbose: bool, costs: bool) -> Vec<String> {
-        let mut out = String::new();
-        match self {
-            Format::Text => return parts.iter().flat_map(|part| part.lines(verbose, costs)).map(|line| unmarked(&line)).collect(),
-            Format::Json => json(&Value::Nodes(vec![outline(parts, costs)]), 0, &mut out),
-            Format::Yaml => yaml(&[outline(parts, costs)], 0, &mut out),
-            Format::Xml => {
-                out.push_str("<explain xmlns=\"http://www.postgresql.org/2009/explain\">\n  <Query>\n");
-                xml(&outline(parts, costs), 2, &mut out);
-                out.push_str("  </Query>\n</explain>");
+    pub(crate) fn written(&self, parts: Vec<Part>) -> Vec<String> {
+        if self.operators {
+            return explain_operators::written(parts, self);
+        }
+        let mut notes = vec![];
+        let mut plans = gathered(parts, &mut notes);
+        let plan = if plans.len() == 1 { plans.remove(0) } else { PlanNode::new("Append", plans) };
+        if self.format != Format::Text {
+            let notes = notes.into_iter().map(|(name, figure)| (name, figure.value()));
+            return vec![self.format.written([("Plan", Value::Nodes(vec![self.tree(&plan)]))].into_iter().chain(notes).collect())];
+        }
+        let mut lines = vec![];
+        self.add_lines(&plan, None, &mut lines);
+        lines.extend(notes.into_iter().map(|(name, figure)| figure.line(name)));
+        lines
+    }
+
+    /// `indent` is where its arrow stands; the first node has none.
+    fn add_lines(&self, node: &PlanNode, mut indent: Option<usize>, lines: &mut Vec<String>) {
+        if let (Some(label), Some(indent)) = (&node.label, &mut indent) {
+            lines.push(format!("{:indent$}{label}", "", indent = *indent));
+            *indent += 2;
+        }
+        let mut line = indent.map(|indent| format!("{:indent$}->  ", "")).unwrap_or_default() + &node.title;
+        if self.costs {
+            let (first, all) = node.costs();
+            line += &format!("  (cost={first:.2}..{all:.2} rows={} width={})", node.rows, node.width);
+        }
+        if let Some(rows) = node.actual_rows.filter(|_| self.analyze) {
+            let (first, all) = node.times();
+            let time = if self.timing { format!("time={first:.3}..{all:.3} ") } else { String::new() };
+            line += &format!(" (actual {time}rows={rows} loops=1)");
+        }
+        lines.push(line);
+        let indent = indent.map_or(2, |indent| indent + 6);
+        let mut add = |name: &str, text: String| lines.push(format!("{:indent$}{name}: {text}", ""));
+        if self.verbose && !node.output.is_empty() {
+            add("Output", node.output.join(", "));
+        }
+        for (name, detail) in &node.details {
+            match detail {
+                Detail::Text(text) => add(name, text.clone()),
+                Detail::List(list) => add(name, list.join(", ")),
             }
         }
-        vec![out.trim_end().to_string()]
+        if let Some(scan) = self.counted(node) {
+            if scan.removed > 0 {
+                add("Rows Removed by Filter", scan.removed.to_string());
+            }
+            if self.buffers {
+                add("Buffers", format!("shared hit={} read={}", scan.pages_hit, scan.pages_read));
+            }
+            let is_of_tiers = |name: &str| name.starts_with("pages_") || name.starts_with("bytes_");
+            for (title, of_tiers) in [("Scanned", false), ("Tiers", true)] {
+                let figures = node.counted.iter().filter(|(name, _)| is_of_tiers(name) == of_tiers);
+                add(title, figures.map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(", "));
+            }
+        }
+        node.below.iter().for_each(|below| self.add_lines(below, Some(indent), lines));
+    }
+
+    fn tree(&self, node: &PlanNode) -> Node {
+        let mut tree: Node = node.identity.iter().map(|(name, text)| (*name, Value::Text(text.clone()))).collect();
+        if let Some(label) = &node.label {
+            tree.extend([("Parent Relationship", Value::Text("InitPlan".into())), ("Subplan Name", Value::Text(label.clone()))]);
+        }
+        if self.costs {
+            let (first, all) = node.costs();
+            tree.extend([("Startup Cost", decimal(first, 2)), ("Total Cost", decimal(all, 2))]);
+            tree.extend([("Plan Rows", count(node.rows)), ("Plan Width", count(node.width))]);
+        }
+        if let Some(rows) = node.actual_rows.filter(|_| self.analyze) {
+            let (first, all) = node.times();
+            let times = [("Actual Startup Time", decimal(first, 3)), ("Actual Total Time", decimal(all, 3))];
+            tree.extend(times.into_iter().filter(|_| self.timing));
+            tree.extend([("Actual Rows", count(rows)), ("Actual Loops", count(1))]);
+        }
+        tree.extend(self.verbose.then(|| ("Output", Value::Texts(node.output.clone()))));
+        tree.extend(node.details.iter().map(|(name, detail)| match detail {
+            Detail::Text(text) => (*name, Value::Text(text.clone())),
+            Detail::List(list) => (*name, Value::Texts(list.clone())),
+        }));
+        if let Some(scan) = self.counted(node) {
+            tree.push(("Rows Removed by Filter", count(scan.removed)));
+            let pages = [("Shared Hit Blocks", count(scan.pages_hit)), ("Shared Read Blocks", count(scan.pages_read))];
+            tree.extend(pages.into_iter().filter(|_| self.buffers));
+            tree.extend(node.counted.iter().map(|(name, number)| (*name, count(number))));
+        }
+        if !node.below.is_empty() {
+            tree.push(("Plans", Value::Nodes(node.below.iter().map(|below| self.tree(below)).collect())));
+        }
+        tree
+    }
+
+    /// Of a scan that has run.
+    fn counted(&self, node: &PlanNode) -> Option<Counted> {
+        let count = |name: &str| node.counted.iter().find(|(counter, _)| *counter == name).map(|(_, count)| *count);
+        let pages_read = count("pages_disk")? + count("pages_remote")?;
+        self.analyze.then_some(Counted { removed: count("rows_filtered")?, pages_hit: count("pages_memory")?, pages_read })
     }
 }
 
-impl Part {
-    fn lines(&self, verbose: bool, costs: bool) -> Vec<String> {
-        match self {
-            Part::Change { operation, table, rows, below } => {
-                let rows = rows.map(|rows| format!(": rows={rows}")).unwrap_or_default();
-                let below = below.iter().flat_map(|part| part.lines(verbose, costs));
-                std::iter::once(format!("{operation} on {table}{rows}")).chain(below.map(|line| format!("  {line}"))).collect()
-            }
-            Part::Plan { plan, ran: true } => {
-                with_estimates(plan, &DisplayableExecutionPlan::with_metrics(plan.as_ref()).indent(verbose).to_string(), costs)
-            }
-            Part::Plan { plan, ran: false } => {
-                let shown = DisplayableExecutionPlan::new(plan.as_ref()).set_show_statistics(verbose).indent(verbose);
-                with_estimates(plan, &shown.to_string(), costs)
-            }
-            Part::Logical(plan) => plan.lines().map(str::to_string).chain([String::new()]).collect(),
-            Part::Remark(text) => vec![text.to_string()],
-            Part::Note(name, Figure::Count(count)) => vec![format!("{name}: {count}")],
-            Part::Note(name, Figure::Time(time)) => vec![format!("{name}: {:.3} ms", time.as_secs_f64() * 1e3)],
-        }
-    }
+/// What a scan counts, as far as PostgreSQL has a name for it.
+struct Counted {
+    removed: u64,
+    pages_hit: u64,
+    pages_read: u64,
 }
 
-/// A plan's lines, each with the number of rows that the planner expected of its node.
-fn with_estimates(plan: &Arc<dyn ExecutionPlan>, shown: &str, costs: bool) -> Vec<String> {
-    let mut estimates = vec![];
-    estimate(plan, &mut estimates);
-    let mut lines: Vec<String> = shown.lines().map(str::to_string).collect();
-    // A node is a line, unless it shows a value with a line break in it.
-    if costs && lines.len() == estimates.len() {
-        for (line, rows) in lines.iter_mut().zip(estimates) {
-            line.extend(rows.map(|rows| format!(", estimated_rows={rows}")));
-        }
-    }
-    lines
-}
-
-/// Rows expected of a node and of those below it, in the order in which they are shown.
-fn estimate(plan: &Arc<dyn ExecutionPlan>, out: &mut Vec<Option<usize>>) {
-    out.push(expected_rows(plan));
-    plan.children().into_iter().for_each(|child| estimate(child, out));
-}
-
-fn expected_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
-    let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
-    statistics.ok().and_then(|statistics| statistics.num_rows.get_value().copied())
-}
-
-fn count(number: impl ToString) -> Value {
-    Value::Number(number.to_string())
-}
-
-fn milliseconds(time: Duration) -> Value {
-    Value::Number(format!("{:.3}", time.as_secs_f64() * 1e3))
-}
-
-/// One plan and the figures of the whole.
-fn outline(parts: Vec<Part>, costs: bool) -> Node {
-    let (mut plans, mut notes) = (vec![], vec![]);
-    gather(parts, costs, &mut plans, &mut notes);
-    let plan = match plans.pop() {
-        Some(only) if plans.is_empty() => only,
-        last => vec![("Node Type", Value::Text("Append".into())), ("Plans", Value::Nodes(plans.into_iter().chain(last).collect()))],
-    };
-    std::iter::once(("Plan", Value::Nodes(vec![plan]))).chain(notes).collect()
-}
-
-fn gather(parts: Vec<Part>, costs: bool, plans: &mut Vec<Node>, notes: &mut Node) {
+/// The plans among some parts; times are added to `notes`.
+fn gathered(parts: Vec<Part>, notes: &mut Vec<(&'static str, Figure)>) -> Vec<PlanNode> {
+    let mut plans = vec![];
     for part in parts {
         match part {
-            Part::Change { operation, table, rows, below } => {
-                let mut node = vec![("Node Type", Value::Text("ModifyTable".into())), ("Operation", Value::Text(operation.into()))];
-                node.push(("Relation Name", Value::Text(table)));
-                node.extend(rows.map(|rows| ("Actual Rows", count(rows))));
-                let mut inner = vec![];
-                gather(below, costs, &mut inner, notes);
-                node.push(("Plans", Value::Nodes(inner)));
-                plans.push(node);
-            }
-            Part::Plan { plan, ran } => plans.push(node(&plan, ran, costs)),
-            Part::Logical(_) => {}
-            Part::Remark(text) => plans.push(vec![("Node Type", Value::Text("Result".into())), ("Details", Value::Text(text.into()))]),
-            Part::Note(name, Figure::Count(number)) => notes.push((name, count(number))),
-            Part::Note(name, Figure::Time(time)) => notes.push((name, milliseconds(time))),
+            Part::Change { operation, table, rows, below } => plans.push(PlanNode::change(operation, &table, rows, gathered(below, notes))),
+            Part::Plan { plan, .. } => plans.push(nodes(&plan)),
+            Part::Remark(text) => plans.push(PlanNode::new("Result", vec![]).with("Details", (text != "Result").then(|| text.into()))),
+            Part::Note(name, time @ Figure::Time(_)) => notes.push((name, time)),
+            Part::Logical(_) | Part::Note(_, Figure::Count(_)) => {}
         }
     }
-}
-
-fn node(plan: &Arc<dyn ExecutionPlan>, ran: bool, costs: bool) -> Node {
-    let shown = unmarked(DisplayableExecutionPlan::new(plan.as_ref()).one_line().to_string().trim());
-    let (name, details) = shown.split_once(": ").unwrap_or((shown.as_str(), ""));
-    let mut node = vec![("Node Type", Value::Text(name.to_string()))];
-    if !details.is_empty() {
-        node.push(("Details", Value::Text(details.to_string())));
-    }
-    if costs {
-        node.extend(expected_rows(plan).map(|rows| ("Plan Rows", count(rows))));
-    }
-    if let Some(metrics) = plan.metrics().filter(|_| ran) {
-        node.extend(metrics.output_rows().map(|rows| ("Actual Rows", count(rows))));
-        let time = metrics.elapsed_compute().map(|nanoseconds| Duration::from_nanos(nanoseconds as u64));
-        node.extend(time.map(|time| ("Actual Total Time", milliseconds(time))));
-    }
-    let below: Vec<Node> = plan.children().into_iter().map(|child| self::node(child, ran, costs)).collect();
-    if !below.is_empty() {
-        node.push(("Plans", Value::Nodes(below)));
-    }
-    node
-}
-
-/// `Plan` has one node, and is not written as a list of one.
-fn is_single(name: &str) -> bool {
-    name == "Plan"
-}
-
-fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
-}
-
-fn json(value: &Value, depth: usize, out: &mut String) {
-    match value {
-        Value::Text(text) => out.push_str(&quoted(text)),
-        Value::Number(number) => out.push_str(number),
-        Value::Nodes(nodes) => {
-            let separate = |i: usize| if i == 0 { "\n" } else { ",\n" };
-            out.push('[');
-            for (i, node) in nodes.iter().enumerate() {
-                out.push_str(separate(i));
-                json_node(node, depth + 1, out);
-            }
-            out.push_str(&format!("\n{}]", "  ".repeat(depth)));
-        }
-    }
-}
-
-fn json_node(node: &Node, depth: usize, out: &mut String) {
-    let indent = "  ".repeat(depth);
-    out.push_str(&format!("{indent}{{"));
-    for (i, (name, value)) in node.iter().enumerate() {
-        out.push_str(&format!("{}\n{indent}  {}: ", if i == 0 { "" } else { "," }, quoted(name)));
-        match value {
-            Value::Nodes(nodes) if is_single(name) => nodes.iter().for_each(|node| {
-                let mut inner = String::new();
-                json_node(node, depth + 1, &mut inner);
-                out.push_str(inner.trim_start());
-            }),
-            value => json(value, depth + 1, out),
-        }
-    }
-    out.push_str(&format!("\n{indent}}}"));
-}
-
-fn yaml(nodes: &[Node], depth: usize, out: &mut String) {
-    for node in nodes {
-        let mut lead = format!("{}- ", "  ".repeat(depth));
-        yaml_node(node, depth + 1, &mut lead, out);
-    }
-}
-
-/// `lead` stands before the first line.
-fn yaml_node(node: &Node, depth: usize, lead: &mut String, out: &mut String) {
-    for (name, value) in node {
-        out.push_str(&format!("{lead}{name}: "));
-        *lead = "  ".repeat(depth);
-        match value {
-            Value::Text(text) => out.push_str(&quoted(text)),
-            Value::Number(number) => out.push_str(number),
-            Value::Nodes(nodes) if is_single(name) => {
-                out.push('\n');
-                nodes.iter().for_each(|node| yaml_node(node, depth + 1, &mut "  ".repeat(depth + 1), out));
-                continue;
-            }
-            Value::Nodes(nodes) => {
-                out.push('\n');
-                yaml(nodes, depth + 1, out);
-                continue;
-            }
-        }
-        out.push('\n');
-    }
-}
-
-fn xml(node: &Node, depth: usize, out: &mut String) {
-    let indent = "  ".repeat(depth);
-    for (name, value) in node {
-        let name = name.replace(' ', "-");
-        match value {
-            Value::Text(text) => {
-                let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-                out.push_str(&format!("{indent}<{name}>{text}</{name}>\n"));
-            }
-            Value::Number(number) => out.push_str(&format!("{indent}<{name}>{number}</{name}>\n")),
-            Value::Nodes(nodes) => {
-                out.push_str(&format!("{indent}<{name}>\n"));
-                for inner in nodes {
-                    if is_single(&name) {
-                        xml(inner, depth + 1, out);
-                    } else {
-                        out.push_str(&format!("{indent}  <Plan>\n"));
-                        xml(inner, depth + 2, out);
-                        out.push_str(&format!("{indent}  </Plan>\n"));
-                    }
-                }
-                out.push_str(&format!("{indent}</{name}>\n"));
-            }
-        }
-    }
+    plans
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::time::Duration;
 
-    use super::{Figure, Format, Part};
+    use super::{Asked, Figure, Format, Part};
 
-    fn written(format: Format) -> String {
+    fn written(format: Format, operators: bool) -> String {
         let below = vec![Part::Remark("a < \"b\"")];
         let change = Part::Change { operation: "Update", table: "t".into(), rows: Some(2), below };
         let time = Part::Note("Execution Time", Figure::Time(Duration::from_micros(1500)));
-        format.written(vec![change, time], false, true).join("\n")
+        Asked { analyze: true, operators, format, ..Asked::default() }.written(vec![change, time]).join("\n")
     }
 
     #[test]
     fn the_same_in_every_format() {
-        assert_eq!(written(Format::Text), "Update on t: rows=2\n  a < \"b\"\nExecution Time: 1.500 ms");
-        let json: serde_json::Value = serde_json::from_str(&written(Format::Json)).unwrap();
-        assert_eq!(json[0]["Plan"]["Plans"][0]["Details"], "a < \"b\"");
-        assert_eq!(json[0]["Execution Time"], 1.5);
+        let text = "Update on t (actual rows=2 loops=1)\n  ->  Result\n        Details: a < \"b\"\nExecution Time: 1.500 ms";
+        assert_eq!(written(Format::Text, false), text);
+        assert_eq!(written(Format::Text, true), "Update on t: rows=2\n  a < \"b\"\nExecution Time: 1.500 ms");
+        for operators in [false, true] {
+            let json: serde_json::Value = serde_json::from_str(&written(Format::Json, operators)).unwrap();
+            assert_eq!(json[0]["Plan"]["Plans"][0]["Details"], "a < \"b\"");
+            assert_eq!(json[0]["Execution Time"], 1.5);
+            assert!(written(Format::Xml, operators).contains("<Plans>\n        <Plan>\n          <Node-Type>Result</Node-Type>"));
+        }
         let yaml = "- Plan: \n    Node Type: \"ModifyTable\"\n    Operation: \"Update\"\n    Relation Name: \"t\"\n    Actual Rows: 2\n    Plans: \n      - \
                     Node Type: \"Result\"\n        Details: \"a < \\\"b\\\"\"\n  Execution Time: 1.500";
-        assert_eq!(written(Format::Yaml), yaml);
-        assert!(written(Format::Xml).contains("<Plans>\n        <Plan>\n          <Node-Type>Result</Node-Type>"));
+        assert_eq!(written(Format::Yaml, true), yaml);
     }
 }

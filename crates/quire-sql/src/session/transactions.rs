@@ -14,6 +14,7 @@ use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::session::transaction_block::Block;
 use crate::syntax::pg_statement::PgStatement;
+use crate::transaction::open_sessions::Wait;
 use crate::transaction::row_queue::{ChangedRows, RowKey, Turn};
 use crate::transaction::state::Transaction;
 
@@ -115,7 +116,10 @@ impl Session {
     /// The turns with the rows that it changes, but for those that the transaction has. To be had before its snapshot.
     async fn turns(&self, job: &Job, has: impl Fn(RowKey) -> bool) -> Result<Vec<Turn>, SqlError> {
         match self.to_change(job) {
-            Some(changed) => self.statement.engine.turns.with(changed, has, self.statement.in_force().lock_timeout).await,
+            Some(changed) => {
+                let _waiting = self.listed.shared().waits_for(Wait::Row);
+                self.statement.engine.turns.with(changed, has, self.statement.in_force().lock_timeout).await
+            }
             None => Ok(vec![]),
         }
     }

@@ -44,6 +44,19 @@ pub(crate) fn mentions_system_catalog(sql: &str) -> bool {
 }
 
 const TABLE_OID: &str = "tableoid";
+const WRITTEN_BY: &str = "xmin";
+/// The function that gives `xmin` of the catalogs' rows.
+pub(crate) const CATALOG_VERSION: &str = "quire_catalog_xmin";
+
+/// What a system column of the catalog with an oid is.
+fn system_column(column: &Ident, catalog: i64) -> Option<Expr> {
+    let has_own = || relations::all().iter().any(|own| own.oid == catalog && own.columns.iter().any(|column| column.name == WRITTEN_BY));
+    match fold(column).as_str() {
+        TABLE_OID => Some(number(catalog)),
+        WRITTEN_BY if !has_own() => Some(call(CATALOG_VERSION, vec![])),
+        _ => None,
+    }
+}
 
 /// System relations of a statement by their aliases: the values of `tableoid`.
 struct Relations(HashMap<String, i64>);
@@ -95,8 +108,8 @@ impl VisitorMut for Catalogs {
                 Expr::CompoundIdentifier(parts) => parts.last(),
                 _ => None,
             };
-            if column.is_some_and(|column| fold(column) == TABLE_OID) {
-                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::new(TABLE_OID) };
+            if let Some(name) = column.map(fold).filter(|name| [TABLE_OID, WRITTEN_BY].contains(&name.as_str())) {
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::new(name) };
             }
         }
         ControlFlow::Continue(())
@@ -131,15 +144,14 @@ impl VisitorMut for Catalogs {
         match expr {
             Expr::CompoundIdentifier(parts) => {
                 if let [.., relation, column] = parts.as_slice()
-                    && fold(column) == TABLE_OID
-                    && let Some(oid) = self.relations.get(&fold(relation))
+                    && let Some(value) = self.relations.get(&fold(relation)).and_then(|oid| system_column(column, *oid))
                 {
-                    *expr = number(*oid);
+                    *expr = value;
                 }
             }
-            Expr::Identifier(column) if fold(column) == TABLE_OID => {
-                if let Some(Some(oid)) = self.selects.last() {
-                    *expr = number(*oid);
+            Expr::Identifier(column) => {
+                if let Some(value) = self.selects.last().and_then(|oid| system_column(column, (*oid)?)) {
+                    *expr = value;
                 }
             }
             Expr::Function(function) => {
@@ -191,10 +203,27 @@ fn field_of_pairs(root: &Expr, chain: &[AccessExpr]) -> Option<Expr> {
     }
 }
 
-/// Functions with rows of what does not exist here, and their columns with types.
-const WITHOUT_ROWS: [(&str, &[(&str, &str)]); 2] = [
-    ("pg_options_to_table", &[("option_name", "text"), ("option_value", "text")]),
-    ("aclexplode", &[("grantor", "bigint"), ("grantee", "bigint"), ("privilege_type", "text"), ("is_grantable", "boolean")]),
+/// Functions with several columns. Of each column: its name, the function that gives it as a list, and a cast.
+const SIDE_BY_SIDE: [(&str, &[(&str, &str, &str)]); 3] = [
+    ("pg_options_to_table", &[("option_name", "quire_option_name", ""), ("option_value", "quire_option_value", "")]),
+    (
+        "aclexplode",
+        &[
+            ("grantor", "quire_acl_grantor", "::oid"),
+            ("grantee", "quire_acl_grantee", "::oid"),
+            ("privilege_type", "quire_acl_privilege_type", ""),
+            ("is_grantable", "quire_acl_is_grantable", ""),
+        ],
+    ),
+    (
+        "pg_partition_tree",
+        &[
+            ("relid", "quire_partition_tables", "::regclass"),
+            ("parentrelid", "quire_partition_parents", "::regclass"),
+            ("isleaf", "quire_partition_leaves", ""),
+            ("level", "quire_partition_levels", ""),
+        ],
+    ),
 ];
 
 /// A function in FROM as a table that the planner knows.
@@ -211,14 +240,11 @@ fn function_as_table(factor: &TableFactor) -> Option<TableFactor> {
     };
     let known_as = alias.as_ref().map_or(name.clone(), |alias| fold(&alias.name));
     let given: Vec<String> = alias.iter().flat_map(|a| &a.columns).map(|column| fold(&column.name)).collect();
-    if let Some((_, columns)) = WITHOUT_ROWS.iter().find(|(function, _)| *function == name) {
-        let own = columns.iter().copied().chain(numbered.then_some(("ordinality", "bigint"))).enumerate();
-        let items = own.map(|(i, (column, ty))| format!("CAST(NULL AS {ty}) AS {}", quoted(given.get(i).map_or(column, String::as_str))));
-        let sql = format!("SELECT {} WHERE false", items.collect::<Vec<_>>().join(", "));
-        return derived(&sql, &known_as, false);
-    }
     let array = args.first()?;
     let named = |position: usize, default: &str| given.get(position).cloned().unwrap_or_else(|| default.to_string());
+    if let Some((_, columns)) = SIDE_BY_SIDE.iter().find(|(function, _)| *function == name) {
+        return side_by_side(columns, array, numbered, &known_as, &named);
+    }
     let is_constant = |expr: &Expr| matches!(expr, Expr::Value(_) | Expr::UnaryOp { .. });
     match (name.as_str(), numbered) {
         // The planner's own takes constants only.
@@ -233,7 +259,6 @@ fn function_as_table(factor: &TableFactor) -> Option<TableFactor> {
             let tables = call("quire_partition_ancestors", vec![array.clone()]);
             numbered_items(&[(&tables, named(0, "relid"))], &known_as, &named(1, "ordinality"))
         }
-        ("pg_partition_tree", false) => partition_tree(array, &known_as, &named),
         ("generate_subscripts", false) => Some(unnested(call("quire_subscripts", vec![array.clone()]), &known_as, given.first())),
         ("unnest", true) => {
             let items: Vec<_> = args.iter().enumerate().map(|(i, array)| (array, named(i, &known_as))).collect();
@@ -293,18 +318,16 @@ fn numbered_items(arrays: &[(&Expr, String)], alias: &str, ordinal: &str) -> Opt
     derived(&format!("SELECT {}", items.collect::<Vec<_>>().join(", ")), alias, true)
 }
 
-/// Its columns, side by side.
-fn partition_tree(table: &Expr, alias: &str, named: &dyn Fn(usize, &str) -> String) -> Option<TableFactor> {
-    const COLUMNS: [(&str, &str, &str); 4] = [
-        ("relid", "quire_partition_tables", "::regclass"),
-        ("parentrelid", "quire_partition_parents", "::regclass"),
-        ("isleaf", "quire_partition_leaves", ""),
-        ("level", "quire_partition_levels", ""),
-    ];
-    let lists = COLUMNS.iter().map(|(column, function, _)| format!("unnest({function}({table})) AS {column}"));
-    let items = COLUMNS.iter().enumerate().map(|(at, (column, _, cast))| format!("{column}{cast} AS {}", quoted(&named(at, column))));
-    let (lists, items) = (lists.collect::<Vec<_>>().join(", "), items.collect::<Vec<_>>().join(", "));
-    derived(&format!("SELECT {items} FROM (SELECT {lists}) AS parts"), alias, true)
+/// The columns of such a function of an argument.
+fn side_by_side(columns: &[(&str, &str, &str)], of: &Expr, numbered: bool, alias: &str, named: &dyn Fn(usize, &str) -> String) -> Option<TableFactor> {
+    let mut lists: Vec<_> = columns.iter().map(|(column, function, cast)| (*column, format!("{function}({of})"), *cast)).collect();
+    if numbered {
+        lists.push(("ordinality", format!("quire_ordinals({})", lists.first()?.1), ""));
+    }
+    let items = lists.iter().enumerate().map(|(at, (column, _, cast))| format!("{column}{cast} AS {}", quoted(&named(at, column))));
+    let unnested = lists.iter().map(|(column, list, _)| format!("unnest({list}) AS {column}"));
+    let (unnested, items) = (unnested.collect::<Vec<_>>().join(", "), items.collect::<Vec<_>>().join(", "));
+    derived(&format!("SELECT {items} FROM (SELECT {unnested}) AS parts"), alias, true)
 }
 
 fn derived(sql: &str, alias: &str, lateral: bool) -> Option<TableFactor> {

@@ -45,7 +45,7 @@ impl ComputedLookup {
                 continue;
             }
             // Documents that mean the same may be written in many ways.
-            let Some((expr, ty)) = form.first().filter(|(_, ty)| !ty.has_keys()) else { continue };
+            let Some((expr, ty)) = form.first().filter(|(_, ty)| !ty.has_keys() && !matches!(ty, SqlType::Composite(_))) else { continue };
             let Some(values) = filters.iter().flat_map(split_conjunction).find_map(|filter| values_of(filter, expr, ty)) else { continue };
             let Ok(key) = UniqueKey::computed(table, (ordinal, &constraint.name), form.clone()) else { continue };
             let Ok(wanted) = values.into_iter().map(|value| form.key_of(value)).collect::<Result<Vec<_>, SqlError>>() else { continue };
@@ -114,7 +114,7 @@ fn constant(expr: &Arc<dyn PhysicalExpr>, ty: SqlType) -> Option<ArrayRef> {
 }
 
 /// Whether two expressions are one but for the places of the columns, which both name.
-fn is_same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
+pub(super) fn is_same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
     match (a.downcast_ref::<Column>(), b.downcast_ref::<Column>()) {
         (Some(a), Some(b)) => return a.name() == b.name(),
         (None, None) => {}

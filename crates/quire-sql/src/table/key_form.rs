@@ -14,8 +14,8 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::row::{RowConverter, SortField};
 use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
-use quire_functions::functions::{canonical_array, compared_keys};
-use quire_types::{ColumnId, IndexForm, IndexKey, KeyPart, SqlType, TableDef, TableId};
+use quire_functions::functions::{canonical_array, one_spelling};
+use quire_types::{ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -71,6 +71,17 @@ impl KeyForm {
         self.keys.first().map(|(expr, ty)| (expr, *ty))
     }
 
+    /// What its first key gives for rows, given the columns that the form reads.
+    pub(crate) fn first_values(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
+        let (expr, ty) = self.first().expect("an index has a key");
+        value(expr, ty, &self.batch(columns, rows)?)
+    }
+
+    fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch, SqlError> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        RecordBatch::try_new_with_options(self.made_of.1.clone(), columns, &options).map_err(arrow_error)
+    }
+
     /// The key that a value makes, for a form of one key.
     pub(crate) fn key_of(&self, value: ArrayRef) -> Result<RecordBatch, SqlError> {
         let encoded = self.encoder.convert_columns(&[canonical_array(&value)]).map_err(arrow_error)?;
@@ -86,8 +97,7 @@ impl KeyForm {
 
     /// The keys of rows, given the columns that the form reads.
     pub(crate) fn of_rows(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        let all = RecordBatch::try_new_with_options(self.made_of.1.clone(), columns, &options).map_err(arrow_error)?;
+        let all = self.batch(columns, rows)?;
         let inside = self.predicate.as_ref().map(|predicate| taken(predicate, &all)).transpose()?;
         let counted = match &inside {
             Some(inside) => filter_record_batch(&all, inside).map_err(arrow_error)?,
@@ -165,7 +175,7 @@ fn taken(predicate: &Arc<dyn PhysicalExpr>, rows: &RecordBatch) -> Result<Boolea
 fn value(expr: &Arc<dyn PhysicalExpr>, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
     let array = expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
     let array = arrow::compute::cast(&array, &ty.arrow()).map_err(arrow_error)?;
-    Ok(if ty.has_keys() && !ty.is_document() { compared_keys(&array, ty) } else { canonical_array(&array) })
+    Ok(one_spelling(&array, ty))
 }
 
 /// Columns of a table as forms read them.
@@ -179,9 +189,20 @@ fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
 /// By what rows are looked for where an index begins with an expression: that alone, whatever else the index is about.
 pub(crate) fn searched_form(index: &IndexForm) -> Option<IndexForm> {
     let first = index.keys.first()?;
-    let key = IndexKey::new(first.part.clone());
-    let is_searched = index.method.is_served() && matches!(first.part, KeyPart::Expression { .. });
-    is_searched.then(|| IndexForm { keys: vec![key], ..IndexForm::over(&[]) })
+    (index.method.is_ordered() && matches!(first.part, KeyPart::Expression { .. })).then(|| form_of_key(first))
+}
+
+/// One key of an index by itself, for all rows.
+pub(crate) fn form_of_key(key: &IndexKey) -> IndexForm {
+    IndexForm { keys: vec![IndexKey::new(key.part.clone())], ..IndexForm::over(&[]) }
+}
+
+/// The forms by which scans look for rows in an index: of its first key, or of each if it is a GIN index.
+pub(crate) fn searched_forms(index: &IndexForm) -> Vec<IndexForm> {
+    match index.method {
+        IndexMethod::Gin => index.keys.iter().filter(|key| matches!(key.part, KeyPart::Expression { .. })).map(form_of_key).collect(),
+        _ => searched_form(index).into_iter().collect(),
+    }
 }
 
 /// The forms of all tables' indexes, so that not each statement makes them anew.

@@ -18,3 +18,7 @@ pub(crate) mod row_places;
 pub(crate) mod scan_exec;
 pub(crate) mod statistics;
 pub(crate) mod unique_key;
+pub(crate) mod index_order;
+mod page_looks;
+mod term_lookup;
+pub(crate) mod usage;

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quire_cache::{CacheError, PageCache};
 use quire_client::{StorageClient, View};
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
-use quire_scan::{ColumnSource, Order, RowFinder, ScanError, TakenMember, Tier};
+use quire_scan::{ColumnSource, Order, RowFinder, ScanCounters, ScanError, TakenMember, Tier};
 use quire_segment::{Footer, Member, RowDecoder, decode_packed};
 use quire_types::{ColumnDef, ColumnId, Lsn, PageError, PageId, ROW_ID_COLUMN, SegmentId, SegmentMeta, SqlType, TableDef, TableView};
 
@@ -24,8 +24,11 @@ use crate::table::delta_runs::{DeltaRuns, Run};
 use crate::table::hashed_keys::KnownKeys;
 use crate::table::kept_parts::KeptParts;
 use crate::table::key_form::KeyForms;
+use crate::table::page_looks::PageLooks;
 use crate::table::partitions::KnownPartitions;
 use crate::table::statistics::ManifestStatistics;
+use crate::table::term_lookup::TermLookup;
+use crate::table::usage::Usage;
 
 /// Parsed footers kept; one is some tens of kilobytes, so this is about 100 MB, the footers of 4 billion rows.
 const FOOTERS_MAX: usize = 4096;
@@ -37,13 +40,6 @@ const ORDERED_ROWS_MAX: usize = 64 << 20;
 /// So many pages are scanned without an order when no more is kept; then all orders are forgotten. A scan of more rows than that would
 /// otherwise sort all its pages each time, which takes a hundred times as long as going through them.
 const REFUSED_MAX: usize = 10_000;
-
-/// To sort a page takes as long as to go through it some hundred times. So it is sorted when it has been gone through so often, those of a table not
-/// all at once.
-const LOOKS_MIN: u32 = 32;
-const LOOKS_MAX: u32 = 256;
-/// Fewer values are sorted in a few milliseconds.
-const QUICK_ROWS_MAX: usize = 32_768;
 
 /// [`ColumnSource`] of a compute node.
 pub(crate) struct PageColumns {
@@ -60,15 +56,15 @@ pub(crate) struct PageColumns {
     pub(crate) statistics: ManifestStatistics,
     /// What was made of partitions' bounds.
     pub(crate) partitions: KnownPartitions,
-    parts: KeptParts,
+    pub(crate) parts: KeptParts,
+    pub(crate) looks: PageLooks,
+    pub(crate) usage: Usage,
 }
 
 #[derive(Default)]
 struct Orders {
     pages: HashMap<PageId, Order>,
     rows: usize,
-    /// How often pages were gone through that have none.
-    looks: HashMap<PageId, u32>,
     /// Pages that scans wanted an order of when there was no room.
     refused: usize,
 }
@@ -76,17 +72,6 @@ struct Orders {
 impl Orders {
     fn has_room(&self, rows: usize) -> bool {
         self.pages.len() < ORDERS_MAX && self.rows + rows <= ORDERED_ROWS_MAX
-    }
-
-    /// Takes note of one more look for values in a page; whether it is worth an order by now.
-    fn is_due(&mut self, page: PageId) -> bool {
-        if self.looks.len() >= ORDERS_MAX {
-            self.looks.clear();
-        }
-        let looks = self.looks.entry(page).or_default();
-        *looks += 1;
-        let spread = (page.segment.0 as u32).wrapping_add(page.row_group).wrapping_mul(0x9E37_79B9) >> 16;
-        *looks > LOOKS_MIN + spread % (LOOKS_MAX - LOOKS_MIN)
     }
 }
 
@@ -104,6 +89,8 @@ impl PageColumns {
             statistics: ManifestStatistics::default(),
             partitions: KnownPartitions::default(),
             parts: KeptParts::default(),
+            looks: PageLooks::default(),
+            usage: Usage::default(),
         }
     }
 
@@ -210,7 +197,7 @@ impl PageColumns {
         }
         let order = match Order::stored(values) {
             Some(order) => order,
-            None if values.len() <= QUICK_ROWS_MAX || self.orders.lock().is_due(page) => Order::sorted(values)?,
+            None if self.looks.is_order_due(page, values.len()) => Order::sorted(values)?,
             None => return Ok(None),
         };
         let rows = order.rows_kept();
@@ -219,7 +206,6 @@ impl PageColumns {
             *known = Orders::default();
         }
         known.rows += rows;
-        known.looks.remove(&page);
         known.pages.insert(page, order.clone());
         Ok(Some(order))
     }
@@ -315,7 +301,12 @@ impl ColumnSource for PageColumns {
     }
 
     fn finders(self: Arc<Self>, filters: &[Arc<dyn PhysicalExpr>], table: &Arc<TableDef>) -> Vec<Arc<dyn RowFinder>> {
-        ComputedLookup::all(&self, filters, table).into_iter().map(|lookup| Arc::new(lookup) as _).collect()
+        let computed = ComputedLookup::all(&self, filters, table).into_iter().map(|lookup| Arc::new(lookup) as _);
+        computed.chain(TermLookup::all(&self, filters, table).into_iter().map(|lookup| Arc::new(lookup) as _)).collect()
+    }
+
+    fn scanned(&self, table: &TableDef, index: Option<&str>, counters: &ScanCounters) {
+        self.usage.scanned(table.id, index, counters);
     }
 
     fn sorted_by(&self, segment: &SegmentMeta) -> Result<Option<ColumnId>, ScanError> {

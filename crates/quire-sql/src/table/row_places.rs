@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder};
+use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder, Int64Array};
 use arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
-    ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
 };
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
@@ -20,6 +20,11 @@ use crate::SqlError;
 
 /// Gives a row's place.
 const FUNCTION: &str = "quire_row_place";
+/// Give `xmin` and `xmax` of the row at a place.
+pub(crate) const WRITTEN_BY: &str = "quire_row_xmin";
+pub(crate) const DELETED_BY: &str = "quire_row_xmax";
+/// PostgreSQL's numbers of transactions begin here.
+const FIRST_TRANSACTION: u64 = 3;
 /// Rows of a block. Who reads a table in parts takes some thousand blocks at once, which are then several row groups.
 pub(crate) const BLOCK_ROWS: u64 = 1024;
 /// Where the blocks begin of committed rows, and of the transaction's own in segments and in memory; and the first row ids of each.
@@ -102,6 +107,23 @@ fn and(left: Arc<dyn PhysicalExpr>, right: Arc<dyn PhysicalExpr>) -> Arc<dyn Phy
 /// The function.
 pub(crate) fn udf() -> ScalarUDF {
     ScalarUDF::from(RowPlace(Signature::exact(vec![DataType::Int64], Volatility::Immutable)))
+}
+
+/// Those that give `xmin`, which grows with the places, and `xmax`: nobody sees a row that was deleted.
+pub(crate) fn version_udfs() -> [ScalarUDF; 2] {
+    let udf = |name, of: fn(&[u8]) -> u32| {
+        let body = move |args: &[ColumnarValue]| {
+            let places = ColumnarValue::values_to_arrays(args)?.remove(0);
+            let numbers = places.as_fixed_size_binary().iter().map(|place| place.map(|place| i64::from(of(place))));
+            Ok(ColumnarValue::Array(Arc::new(numbers.collect::<Int64Array>())))
+        };
+        create_udf(name, vec![SqlType::Tid.arrow()], DataType::Int64, Volatility::Immutable, Arc::new(body))
+    };
+    let written_by = |place: &[u8]| {
+        let (block, row) = tid_place(place);
+        (FIRST_TRANSACTION + u64::from(block) * BLOCK_ROWS + u64::from(row)) as u32
+    };
+    [udf(WRITTEN_BY, written_by), udf(DELETED_BY, |_| 0)]
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 
 use arrow::compute::SortOptions;
@@ -28,7 +29,7 @@ use futures::{Stream, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quire_functions::functions::members_contained;
 use quire_optimizer::{is_recursion, is_shared};
-use quire_scan::{ColumnSource, KeyRanges, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, indexes_for};
+use quire_scan::{ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, indexes_for};
 use quire_types::{RowId, TableId, TableView};
 
 use crate::execution::guarded_operators::Pauses;
@@ -112,6 +113,13 @@ impl ScanExec {
         let Some(ranges) = ranges.filter(KeyRanges::are_many) else { return Ok(None) };
         let spec = ScanSpec { ordered: Some(Arc::new(ranges)), ..self.spec.clone() };
         self.with(spec, self.filters.clone()).map(Some)
+    }
+
+    /// The same scan for who wants only its first rows in the order of an output column; `None` where no index finds them.
+    pub(crate) fn first_rows(&self, column: usize, options: SortOptions, rows: usize) -> Option<ScanExec> {
+        let column = self.spec.projection.get(column).filter(|_| self.spec.ordered.is_none() && self.spec.limit.is_none())?;
+        let first = FirstRows::of(&self.spec.table, *column, options, rows)?;
+        Some(ScanExec { spec: ScanSpec { first: Some(first), ..self.spec.clone() }, ..self.anew() })
     }
 
     fn with(&self, spec: ScanSpec, filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
@@ -202,6 +210,30 @@ impl ScanExec {
         self.spec.table.id
     }
 
+    pub(crate) fn table_name(&self) -> &str {
+        &self.spec.table.name
+    }
+
+    /// The indexes by which it may find rows, in the order in which it tries them.
+    pub(crate) fn indexes(&self) -> Vec<String> {
+        let finders = self.source.clone().finders(&self.filters, &self.spec.table);
+        let mut indexes: Vec<String> = finders.iter().map(|finder| finder.index().to_string()).collect();
+        indexes.extend(indexes_for(&self.filters, &self.spec.table));
+        indexes.extend(self.spec.first.iter().map(|first| first.index.clone()));
+        indexes.dedup();
+        indexes
+    }
+
+    /// How many of the table's rows its filters are thought to leave out.
+    pub(crate) fn rows_left_out(&self) -> usize {
+        let rows = self.expected.table.num_rows.get_value().copied().unwrap_or(0);
+        (rows as f64 * (1.0 - self.expected.selectivity)) as usize
+    }
+
+    pub(crate) fn counters(&self) -> &ScanCounters {
+        &self.counters
+    }
+
     /// Its filters, over the table's schema.
     pub(crate) fn filters(&self) -> (&[Arc<dyn PhysicalExpr>], &SchemaRef) {
         (&self.filters, &self.spec.schema)
@@ -270,6 +302,14 @@ fn begin_all(plan: &Arc<dyn ExecutionPlan>) -> Result<()> {
         // Its iterations run copies of the plan; of what is shared, one place's copy runs.
         _ if is_recursion(plan.as_ref()) || is_shared(plan.as_ref()) => Ok(()),
         _ => plan.children().into_iter().try_for_each(begin_all),
+    }
+}
+
+/// The rows that a plan's scans have looked at so far.
+pub(crate) fn rows_scanned(plan: &Arc<dyn ExecutionPlan>) -> u64 {
+    match plan.downcast_ref::<ScanExec>() {
+        Some(scan) => scan.counters.rows_scanned.load(Ordering::Relaxed),
+        None => plan.children().into_iter().map(rows_scanned).sum(),
     }
 }
 
@@ -366,13 +406,15 @@ impl DisplayAs for ScanExec {
             let filters: Vec<String> = self.filters.iter().map(ToString::to_string).collect();
             write!(f, ", filters=[{}]", filters.join(", "))?;
         }
-        let mut indexes = indexes_for(&self.filters, &self.spec.table);
-        indexes.extend(self.source.clone().finders(&self.filters, &self.spec.table).iter().map(|finder| finder.index().to_string()));
+        let indexes = self.indexes();
         if !indexes.is_empty() {
             write!(f, ", index=[{}]", indexes.join(", "))?;
         }
         if let Some(column) = self.spec.ordered_by() {
             write!(f, ", ordered_by=[{}]", columns[column])?;
+        }
+        if let Some(first) = &self.spec.first {
+            write!(f, ", first={}", first.rows)?;
         }
         if let Some(limit) = self.spec.limit {
             write!(f, ", limit={limit}")?;

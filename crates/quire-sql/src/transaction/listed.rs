@@ -26,6 +26,7 @@ pub(crate) struct ListedCursor {
     pub(crate) text: SourceText,
     pub(crate) is_holdable: bool,
     pub(crate) is_scrollable: bool,
+    pub(crate) is_binary: bool,
     /// Where it stands, if it locks rows.
     pub(crate) place: Option<Arc<CursorPlace>>,
     /// In microseconds since 1970.

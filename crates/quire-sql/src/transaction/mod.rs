@@ -21,3 +21,4 @@ pub(crate) mod state;
 pub(crate) mod statement_shape;
 pub(crate) mod statement_totals;
 pub(crate) mod temporary_tables;
+pub(crate) mod progress;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use crate::base::cancel::{CancelHandle, unknown_outcome};
 use crate::base::options::SessionOptions;
 use crate::base::settings::SharedSettings;
 use crate::syntax::source_text::SourceText;
+use crate::transaction::progress::Progress;
 use crate::transaction::statement_totals::StatementTotals;
 
 /// Bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, in which a zero ends the text.
@@ -71,6 +72,43 @@ pub(crate) struct OpenSession {
     cancel: CancelHandle,
     is_to_end: Shutdown,
     doing: Mutex<Doing>,
+    /// What its statement says that it waits for.
+    waits_for: Mutex<Option<Wait>>,
+    progress: Mutex<Weak<Progress>>,
+}
+
+/// What a session waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    Client,
+    AdvisoryLock,
+    /// Its turn with a row that another session of the node changes.
+    Row,
+    /// A majority of the storage nodes.
+    Commit,
+    Sleep,
+}
+
+impl Wait {
+    /// PostgreSQL's `wait_event_type` and `wait_event` for the like.
+    pub(crate) fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Wait::Client => ("Client", "ClientRead"),
+            Wait::AdvisoryLock => ("Lock", "advisory"),
+            Wait::Row => ("Lock", "tuple"),
+            Wait::Commit => ("IPC", "SyncRep"),
+            Wait::Sleep => ("Timeout", "PgSleep"),
+        }
+    }
+}
+
+/// A session waits for as long as this is there.
+pub(crate) struct Waiting(Arc<OpenSession>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        *self.0.waits_for.lock() = None;
+    }
 }
 
 /// What a session does, or did last.
@@ -146,6 +184,8 @@ impl OpenSession {
             cancel,
             is_to_end: Shutdown::new(),
             doing: Mutex::new(Doing { since: began, ..Doing::default() }),
+            waits_for: Mutex::default(),
+            progress: Mutex::default(),
         }
     }
 
@@ -181,6 +221,29 @@ impl OpenSession {
 
     pub(crate) fn doing(&self) -> Doing {
         self.doing.lock().clone()
+    }
+
+    /// Says what its statement waits for.
+    pub(crate) fn waits_for(self: Arc<Self>, wait: Wait) -> Waiting {
+        *self.waits_for.lock() = Some(wait);
+        Waiting(self)
+    }
+
+    /// `None` while it works.
+    pub(crate) fn wait(&self) -> Option<Wait> {
+        if self.doing.lock().state != State::Active {
+            return Some(Wait::Client);
+        }
+        self.cancel.commits().then_some(Wait::Commit).or(*self.waits_for.lock())
+    }
+
+    /// Shows how far its statement has come.
+    pub(crate) fn show(&self, progress: &Arc<Progress>) {
+        *self.progress.lock() = Arc::downgrade(progress);
+    }
+
+    pub(crate) fn progress(&self) -> Option<Arc<Progress>> {
+        self.progress.lock().upgrade()
     }
 
     pub(crate) fn application(&self) -> String {

@@ -23,7 +23,8 @@ use crate::table::read_set::{Reads, ReadsOf};
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::listed::Listed;
 use crate::transaction::notifications::Inbox;
-use crate::transaction::open_sessions::OpenSessions;
+use crate::transaction::open_sessions::{OpenSession, OpenSessions};
+use crate::transaction::progress::Progress;
 use crate::transaction::row_locks::Locks;
 use crate::transaction::sequences::{OwnSequences, Sequences};
 
@@ -162,6 +163,19 @@ impl ScopeCell {
 
     pub(crate) fn open_sessions(&self) -> &OpenSessions {
         &self.open_sessions
+    }
+
+    /// The session as others see it.
+    pub(crate) fn own_session(&self) -> Option<Arc<OpenSession>> {
+        self.open_sessions.find(self.backend_pid)
+    }
+
+    /// Shows others how far the statement has come, for as long as what this gives is kept.
+    pub(crate) fn showing(&self, progress: Arc<Progress>) -> Arc<Progress> {
+        if let Some(session) = self.own_session() {
+            session.show(&progress);
+        }
+        progress
     }
 
     pub(crate) fn settings(&self) -> &SharedSettings {

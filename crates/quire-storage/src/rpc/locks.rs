@@ -58,6 +58,8 @@ struct Open {
     replies: Replies,
     /// Dropped with this, which tells who reads the requests.
     _is_open: oneshot::Sender<()>,
+    /// What the session's client knows it by.
+    pid: i32,
 }
 
 impl State {
@@ -67,7 +69,7 @@ impl State {
         self.last_session += 1;
         let session = SessionId(self.last_session);
         let (is_open, ended) = oneshot::channel();
-        self.streams.insert(session, Open { replies, _is_open: is_open });
+        self.streams.insert(session, Open { replies, _is_open: is_open, pid: 0 });
         Some((session, ended))
     }
 
@@ -181,9 +183,10 @@ impl LockService {
         let asked = Asked { session, request: request.id };
         self.confirm().await?;
         let mut state = self.state.lock();
-        if !state.streams.contains_key(&session) {
+        let Some(stream) = state.streams.get_mut(&session) else {
             return Ok(()); // it was ended meanwhile, and told why
-        }
+        };
+        stream.pid = request.pid;
         if action != v1::LockAction::GiveUp && state.table.waits(session) {
             return Err(Status::invalid_argument("a request before the reply to the last one"));
         }
@@ -234,12 +237,23 @@ async fn end_circle(state: Arc<Mutex<State>>, asked: Asked) {
 
 fn named(lock: &v1::AdvisoryLock) -> (Key, Mode) {
     let mode = if lock.is_shared { Mode::Shared } else { Mode::Exclusive };
-    (Key { key: lock.key, is_pair: lock.is_pair }, mode)
+    (Key { database: lock.database, key: lock.key, is_pair: lock.is_pair }, mode)
 }
 
 #[tonic::async_trait]
 impl v1::locks_server::Locks for LockService {
     type HoldStream = Pin<Box<dyn Stream<Item = Result<v1::LockReply, Status>> + Send>>;
+
+    async fn list(&self, _: Request<v1::ListLocksRequest>) -> Result<Response<v1::ListLocksReply>, Status> {
+        self.confirm().await?;
+        let state = self.state.lock();
+        let locks = state.table.all().map(|(Key { database, key, is_pair }, mode, session, is_granted)| v1::ListedLock {
+            lock: Some(v1::AdvisoryLock { key, is_pair, is_shared: mode == Mode::Shared, database }),
+            pid: state.streams.get(&session).map_or(0, |stream| stream.pid),
+            is_granted,
+        });
+        Ok(Response::new(v1::ListLocksReply { locks: locks.collect() }))
+    }
 
     async fn hold(&self, request: Request<Streaming<v1::LockRequest>>) -> Result<Response<Self::HoldStream>, Status> {
         self.settled().await?;

@@ -1,0 +1,101 @@
+//! The system columns `xmin` and `xmax`, by which tools tell whether a row has changed. Rows do not know their transactions here, but each
+//! version of one has a place of its own, and later versions have later places: so both are computed from `ctid`.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Select, SelectItem, Statement, TableFactor, Visitor};
+use quire_syntax::{Visit, visit_expressions, visit_expressions_mut};
+use quire_types::Catalog;
+
+use crate::planner::system_columns::ROW_PLACE;
+use crate::syntax::ast::call;
+use crate::syntax::column_names::shown;
+use crate::syntax::identifiers::fold;
+use crate::table::row_places::{DELETED_BY, WRITTEN_BY};
+
+/// Each with the function that computes it.
+const COLUMNS: [(&str, &str); 2] = [("xmin", WRITTEN_BY), ("xmax", DELETED_BY)];
+
+/// Puts calls in their places. Unlike in PostgreSQL a table may have columns of these names: where the statement reads or makes one, it is meant.
+pub(crate) fn rewrite(statement: &mut Statement, catalog: impl Fn() -> Arc<Catalog>) {
+    for (column, function) in COLUMNS {
+        let is_named = visit_expressions(statement, |expr| if names(expr, column) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+        if is_named.is_continue() || statement.visit(&mut Defined { column, catalog: &catalog() }).is_break() {
+            continue;
+        }
+        let _: ControlFlow<()> = visit_expressions_mut(statement, |expr| {
+            if names(expr, column) {
+                let mut parts = if let Expr::CompoundIdentifier(parts) = expr { parts.clone() } else { vec![] };
+                parts.pop();
+                let place = Ident::new(ROW_PLACE);
+                let place = if parts.is_empty() { Expr::Identifier(place) } else { Expr::CompoundIdentifier([parts, vec![place]].concat()) };
+                *expr = call(function, vec![place]);
+            }
+            ControlFlow::Continue(())
+        });
+    }
+}
+
+fn names(expr: &Expr, column: &str) -> bool {
+    let last = match expr {
+        Expr::Identifier(name) => Some(name),
+        Expr::CompoundIdentifier(parts) => parts.last(),
+        _ => None,
+    };
+    last.is_some_and(|name| name.value.eq_ignore_ascii_case(column) && fold(name) == column)
+}
+
+/// Breaks at what gives a statement a column of the name.
+struct Defined<'a> {
+    column: &'a str,
+    catalog: &'a Catalog,
+}
+
+impl Defined<'_> {
+    fn found_if(is_found: bool) -> ControlFlow<()> {
+        if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn is_in(&self, relation: &str) -> bool {
+        let mut tables = self.catalog.tables.values().filter(|table| table.name == relation);
+        let mut views = self.catalog.views.values().filter(|view| view.name == relation);
+        tables.any(|table| table.column_index(self.column).is_some())
+            || views.any(|view| view.columns.iter().any(|(name, _)| name == self.column))
+            || crate::postgres::relations::find("pg_catalog", relation).is_some_and(|own| own.columns.iter().any(|own| own.name == self.column))
+    }
+}
+
+impl Visitor for Defined<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        let mut listed = query.with.iter().flat_map(|with| &with.cte_tables).flat_map(|cte| &cte.alias.columns);
+        Defined::found_if(listed.any(|listed| fold(&listed.name) == self.column))
+    }
+
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+        // Results have been given their names, also those that are the column itself.
+        let is_it = |item: &SelectItem| match item {
+            SelectItem::ExprWithAlias { expr, alias } => shown(&fold(alias)) == self.column && !reads(expr, self.column),
+            _ => false,
+        };
+        Defined::found_if(select.projection.iter().any(is_it))
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        let (alias, is_in_table) = match factor {
+            TableFactor::Table { name, alias, args: None, .. } => {
+                (alias, name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| self.is_in(&fold(name))))
+            }
+            TableFactor::Derived { alias, .. } | TableFactor::NestedJoin { alias, .. } => (alias, false),
+            // Nobody knows here what a function gives.
+            _ => return ControlFlow::Break(()),
+        };
+        Defined::found_if(is_in_table || alias.iter().flat_map(|alias| &alias.columns).any(|listed| fold(&listed.name) == self.column))
+    }
+}
+
+fn reads(expr: &Expr, column: &str) -> bool {
+    visit_expressions(expr, |expr| Defined::found_if(names(expr, column))).is_break()
+}

@@ -1,0 +1,122 @@
+//! Expressions of operators, written as PostgreSQL's EXPLAIN writes them.
+
+use std::sync::Arc;
+
+use datafusion::common::ScalarValue;
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NegativeExpr, NotExpr,
+};
+use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::fmt_sql;
+use quire_functions::functions::{AS_JSON, AS_JSONB, CANONICAL, CAST};
+use quire_types::SqlType;
+
+use crate::syntax::column_names::unmarked;
+use crate::values;
+
+/// Functions that operators are planned as.
+const OPERATORS: [(&str, &str); 14] = [
+    ("quire_array_contains", "@>"),
+    ("quire_array_overlaps", "&&"),
+    ("quire_json_get", "->"),
+    ("quire_json_get_text", "->>"),
+    ("quire_json_path", "#>"),
+    ("quire_json_path_text", "#>>"),
+    ("quire_jsonb_concat", "||"),
+    ("quire_jsonb_contains", "@>"),
+    ("quire_jsonb_delete", "-"),
+    ("quire_jsonb_has", "?"),
+    ("quire_jsonb_has_all", "?&"),
+    ("quire_jsonb_has_any", "?|"),
+    ("quire_jsonb_path_exists", "@?"),
+    ("quire_jsonb_path_match", "@@"),
+];
+
+pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
+    let operand = || written(expr.children()[0]);
+    if let Some(column) = expr.downcast_ref::<Column>() {
+        unmarked(column.name())
+    } else if let Some(literal) = expr.downcast_ref::<Literal>() {
+        constant(literal.value())
+    } else if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
+        format!("({} {} {})", written(binary.left()), binary.op().to_string().replace("!=", "<>"), written(binary.right()))
+    } else if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
+        called(call.name(), call.args())
+    } else if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+        // Texts are kept in several ways, and are one type.
+        let ty = SqlType::of_arrow(cast.cast_type()).filter(|ty| *ty != SqlType::Text);
+        ty.map_or_else(operand, |ty| format!("({})::{}", operand(), ty.name()))
+    } else if let Some(list) = expr.downcast_ref::<InListExpr>() {
+        format!("({} {}IN ({}))", written(list.expr()), if list.negated() { "NOT " } else { "" }, listed(list.list()))
+    } else if let Some(like) = expr.downcast_ref::<LikeExpr>() {
+        let (not, any_case) = (if like.negated() { "!" } else { "" }, if like.case_insensitive() { "*" } else { "" });
+        format!("({} {not}~~{any_case} {})", written(like.expr()), written(like.pattern()))
+    } else if let Some(case) = expr.downcast_ref::<CaseExpr>() {
+        let value = case.expr().map(|value| format!(" {}", written(value))).unwrap_or_default();
+        let cases: String = case.when_then_expr().iter().map(|(when, then)| format!(" WHEN {} THEN {}", written(when), written(then))).collect();
+        format!("CASE{value}{cases}{} END", case.else_expr().map(|other| format!(" ELSE {}", written(other))).unwrap_or_default())
+    } else if expr.is::<IsNullExpr>() {
+        format!("({} IS NULL)", operand())
+    } else if expr.is::<IsNotNullExpr>() {
+        format!("({} IS NOT NULL)", operand())
+    } else if expr.is::<NotExpr>() {
+        format!("(NOT {})", operand())
+    } else if expr.is::<NegativeExpr>() {
+        format!("(- {})", operand())
+    } else {
+        unmarked(&fmt_sql(expr.as_ref()).to_string())
+    }
+}
+
+/// Conditions that all hold; `None` for none.
+pub(super) fn all_of(conditions: impl Iterator<Item = String>) -> Option<String> {
+    let mut conditions: Vec<String> = conditions.collect();
+    if conditions.len() > 1 { Some(format!("({})", conditions.join(" AND "))) } else { conditions.pop() }
+}
+
+/// With what is not the default of its direction.
+pub(super) fn sort_key(key: &PhysicalSortExpr) -> String {
+    let order = match (key.options.descending, key.options.nulls_first) {
+        (false, false) => "",
+        (false, true) => " NULLS FIRST",
+        (true, true) => " DESC",
+        (true, false) => " DESC NULLS LAST",
+    };
+    written(&key.expr) + order
+}
+
+fn listed(exprs: &[Arc<dyn PhysicalExpr>]) -> String {
+    exprs.iter().map(written).collect::<Vec<_>>().join(", ")
+}
+
+fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
+    let text = |expr: &Arc<dyn PhysicalExpr>| Some(expr.downcast_ref::<Literal>()?.value().try_as_str()??.to_string());
+    let operator = OPERATORS.iter().find(|(function, _)| *function == name);
+    match (name, arguments, operator) {
+        (_, [left, right], Some((_, operator))) => format!("({} {operator} {})", written(left), written(right)),
+        (CAST, [value, ty, ..], _) => format!("({})::{}", written(value), text(ty).unwrap_or_default()),
+        ("quire_any" | "quire_all", [operator, value, array], _) => {
+            format!("({} {} {} ({}))", written(value), text(operator).unwrap_or_default(), name["quire_".len()..].to_uppercase(), written(array))
+        }
+        // These say how a value is compared, or of what type it is.
+        (CANONICAL | AS_JSON | AS_JSONB | "quire_jsonb_key" | "quire_row_key", [value], _) => written(value),
+        _ => format!("{}({})", name.trim_start_matches("quire_"), listed(arguments)),
+    }
+}
+
+fn constant(value: &ScalarValue) -> String {
+    let typed = SqlType::of_arrow(&value.data_type()).and_then(|ty| {
+        let array = arrow::compute::cast(&value.to_array().ok()?, &ty.arrow()).ok()?;
+        Some((array, ty))
+    });
+    match typed {
+        _ if value.is_null() => "NULL".into(),
+        Some((array, ty)) if !value.data_type().is_integer() && ty != SqlType::Bool => {
+            let mut text = vec![];
+            values::write_text(&array, 0, ty, &mut text);
+            let text = String::from_utf8_lossy(&text);
+            if value.data_type().is_numeric() { text.into_owned() } else { format!("'{}'::{}", text.replace('\'', "''"), ty.unbounded_name()) }
+        }
+        _ => value.to_string(),
+    }
+}

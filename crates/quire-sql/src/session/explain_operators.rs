@@ -1,0 +1,116 @@
+//! EXPLAIN with `quire.explain_operators`: every operator of the engine, as DataFusion shows it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::display::DisplayableExecutionPlan;
+
+use crate::session::explain_format::{Asked, Figure, Part};
+use crate::session::explain_markup::{Format, Node, Value, count};
+use crate::session::explain_nodes::expected_rows;
+use crate::syntax::column_names::unmarked;
+
+/// The rows of the answer: a line each, or all in one.
+pub(super) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
+    match asked.format {
+        Format::Text => parts.iter().flat_map(|part| part.lines(asked.verbose, asked.costs)).map(|line| unmarked(&line)).collect(),
+        format => vec![format.written(outline(parts, asked.costs))],
+    }
+}
+
+impl Part {
+    fn lines(&self, verbose: bool, costs: bool) -> Vec<String> {
+        match self {
+            Part::Change { operation, table, rows, below } => {
+                let rows = rows.map(|rows| format!(": rows={rows}")).unwrap_or_default();
+                let below = below.iter().flat_map(|part| part.lines(verbose, costs));
+                std::iter::once(format!("{operation} on {table}{rows}")).chain(below.map(|line| format!("  {line}"))).collect()
+            }
+            Part::Plan { plan, ran: true } => {
+                with_estimates(plan, &DisplayableExecutionPlan::with_metrics(plan.as_ref()).indent(verbose).to_string(), costs)
+            }
+            Part::Plan { plan, ran: false } => {
+                let shown = DisplayableExecutionPlan::new(plan.as_ref()).set_show_statistics(verbose).indent(verbose);
+                with_estimates(plan, &shown.to_string(), costs)
+            }
+            Part::Logical(plan) => plan.lines().map(str::to_string).chain([String::new()]).collect(),
+            Part::Remark(text) => vec![text.to_string()],
+            Part::Note(name, figure) => vec![figure.line(name)],
+        }
+    }
+}
+
+/// A plan's lines, each with the number of rows that the planner expected of its node.
+fn with_estimates(plan: &Arc<dyn ExecutionPlan>, shown: &str, costs: bool) -> Vec<String> {
+    let mut estimates = vec![];
+    estimate(plan, &mut estimates);
+    let mut lines: Vec<String> = shown.lines().map(str::to_string).collect();
+    // A node is a line, unless it shows a value with a line break in it.
+    if costs && lines.len() == estimates.len() {
+        for (line, rows) in lines.iter_mut().zip(estimates) {
+            line.extend(rows.map(|rows| format!(", estimated_rows={rows}")));
+        }
+    }
+    lines
+}
+
+/// Rows expected of a node and of those below it, in the order in which they are shown.
+fn estimate(plan: &Arc<dyn ExecutionPlan>, out: &mut Vec<Option<usize>>) {
+    out.push(expected_rows(plan));
+    plan.children().into_iter().for_each(|child| estimate(child, out));
+}
+
+/// One plan and the figures of the whole.
+fn outline(parts: Vec<Part>, costs: bool) -> Node {
+    let (mut plans, mut notes) = (vec![], vec![]);
+    gather(parts, costs, &mut plans, &mut notes);
+    let plan = match plans.pop() {
+        Some(only) if plans.is_empty() => only,
+        last => vec![("Node Type", Value::Text("Append".into())), ("Plans", Value::Nodes(plans.into_iter().chain(last).collect()))],
+    };
+    std::iter::once(("Plan", Value::Nodes(vec![plan]))).chain(notes).collect()
+}
+
+fn gather(parts: Vec<Part>, costs: bool, plans: &mut Vec<Node>, notes: &mut Node) {
+    for part in parts {
+        match part {
+            Part::Change { operation, table, rows, below } => {
+                let mut node = vec![("Node Type", Value::Text("ModifyTable".into())), ("Operation", Value::Text(operation.into()))];
+                node.push(("Relation Name", Value::Text(table)));
+                node.extend(rows.map(|rows| ("Actual Rows", count(rows))));
+                let mut inner = vec![];
+                gather(below, costs, &mut inner, notes);
+                node.push(("Plans", Value::Nodes(inner)));
+                plans.push(node);
+            }
+            Part::Plan { plan, ran } => plans.push(node(&plan, ran, costs)),
+            Part::Logical(_) => {}
+            Part::Remark(text) => plans.push(vec![("Node Type", Value::Text("Result".into())), ("Details", Value::Text(text.into()))]),
+            Part::Note(name, figure) => notes.push((name, figure.value())),
+        }
+    }
+}
+
+fn node(plan: &Arc<dyn ExecutionPlan>, ran: bool, costs: bool) -> Node {
+    let shown = unmarked(DisplayableExecutionPlan::new(plan.as_ref()).one_line().to_string().trim());
+    let (name, details) = shown.split_once(": ").unwrap_or((shown.as_str(), ""));
+    let mut node = vec![("Node Type", Value::Text(name.to_string()))];
+    if !details.is_empty() {
+        node.push(("Details", Value::Text(details.to_string())));
+    }
+    if costs {
+        node.extend(expected_rows(plan).map(|rows| ("Plan Rows", count(rows))));
+    }
+    if let Some(metrics) = plan.metrics().filter(|_| ran) {
+        node.extend(metrics.output_rows().map(|rows| ("Actual Rows", count(rows))));
+        let time = metrics.elapsed_compute().map(|nanoseconds| Duration::from_nanos(nanoseconds as u64));
+        node.extend(time.map(|time| ("Actual Total Time", Figure::Time(time).value())));
+    }
+    let below: Vec<Node> = plan.children().into_iter().map(|child| self::node(child, ran, costs)).collect();
+    if !below.is_empty() {
+        node.push(("Plans", Value::Nodes(below)));
+    }
+    node
+}
+

@@ -1,0 +1,47 @@
+//! When a page is worth an index: by how often it has been gone through without one.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+use quire_types::PageId;
+
+/// To sort a page takes as long as to go through it some hundred times. So it is sorted when it has been gone through so often, those of a table not
+/// all at once.
+const LOOKS_MIN: u32 = 32;
+const LOOKS_MAX: u32 = 256;
+/// Fewer values are sorted in a few milliseconds.
+const QUICK_ROWS_MAX: usize = 32_768;
+/// Pages that are counted for, at some 40 bytes each; then all begin anew.
+const PAGES_MAX: usize = 100_000;
+
+/// How often pages were gone through since they last had an index made.
+#[derive(Default)]
+pub(crate) struct PageLooks(Mutex<HashMap<PageId, u32>>);
+
+impl PageLooks {
+    /// Takes note of one more look for values in a page of so many rows; whether it is worth an order by now.
+    pub(crate) fn is_order_due(&self, page: PageId, rows: usize) -> bool {
+        rows <= QUICK_ROWS_MAX || self.is_due(page, false)
+    }
+
+    /// Likewise for a GIN index. Where a look is slow the first one is reason enough; but not again after the cache has had no room for it.
+    pub(crate) fn is_index_due(&self, page: PageId, rows: usize, is_look_quick: bool) -> bool {
+        self.is_due(page, !is_look_quick || rows <= QUICK_ROWS_MAX)
+    }
+
+    fn is_due(&self, page: PageId, at_first: bool) -> bool {
+        let mut pages = self.0.lock();
+        if pages.len() >= PAGES_MAX {
+            pages.clear();
+        }
+        let is_first = !pages.contains_key(&page);
+        let looks = pages.entry(page).or_default();
+        *looks += 1;
+        let spread = (page.segment.0 as u32).wrapping_add(page.row_group).wrapping_mul(0x9E37_79B9) >> 16;
+        let is_due = is_first && at_first || *looks > LOOKS_MIN + spread % (LOOKS_MAX - LOOKS_MIN);
+        if is_due {
+            *looks = 0;
+        }
+        is_due
+    }
+}

@@ -1,0 +1,104 @@
+//! How tables and their indexes were used on this node since it started: what `pg_stat_user_tables` and its kind show.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use quire_scan::ScanCounters;
+use quire_types::TableId;
+
+/// Tables that are counted for, at some 200 bytes each. Those that were dropped stay until there are so many; then all begin anew.
+const TABLES_MAX: usize = 100_000;
+
+/// Scans of one kind.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Scans {
+    pub(crate) count: u64,
+    /// Rows that they looked at.
+    pub(crate) rows: u64,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct TableUsage {
+    /// Those that no index found rows for.
+    pub(crate) sequential: Scans,
+    /// The others, by the name of the index.
+    pub(crate) by_index: Vec<(String, Scans)>,
+    pub(crate) inserted: u64,
+    pub(crate) updated: u64,
+    pub(crate) deleted: u64,
+    /// Pages that scans found in memory.
+    pub(crate) pages_hit: u64,
+    /// Pages that came from the disk or from storage.
+    pub(crate) pages_read: u64,
+}
+
+impl TableUsage {
+    pub(crate) fn of_index(&self, index: &str) -> Scans {
+        self.by_index.iter().find(|(name, _)| name == index).map(|(_, scans)| *scans).unwrap_or_default()
+    }
+
+    fn add_scan(&mut self, index: Option<&str>, rows: u64) {
+        let scans = match index {
+            None => &mut self.sequential,
+            Some(index) => {
+                let place = self.by_index.iter().position(|(name, _)| name == index).unwrap_or_else(|| {
+                    self.by_index.push((index.to_string(), Scans::default()));
+                    self.by_index.len() - 1
+                });
+                &mut self.by_index[place].1
+            }
+        };
+        scans.count += 1;
+        scans.rows += rows;
+    }
+}
+
+/// That of all tables.
+#[derive(Default)]
+pub(crate) struct Usage(Mutex<HashMap<TableId, TableUsage>>);
+
+impl Usage {
+    pub(crate) fn of(&self, table: TableId) -> TableUsage {
+        self.0.lock().get(&table).cloned().unwrap_or_default()
+    }
+
+    /// A scan is over.
+    pub(crate) fn scanned(&self, table: TableId, index: Option<&str>, counters: &ScanCounters) {
+        let [rows, memory, disk, remote] = [&counters.rows_scanned, &counters.pages_memory, &counters.pages_disk, &counters.pages_remote]
+            .map(|counter| counter.load(Ordering::Relaxed));
+        self.change(table, |usage| {
+            usage.add_scan(index, rows);
+            usage.pages_hit += memory;
+            usage.pages_read += disk + remote;
+        });
+    }
+
+    /// So many rows were found by their key, without a scan.
+    pub(crate) fn looked_up(&self, table: TableId, index: &str, rows: usize) {
+        self.change(table, |usage| usage.add_scan(Some(index), rows as u64));
+    }
+
+    /// A statement has written so many new rows, and removed so many: a row that is updated is among both.
+    pub(crate) fn written(&self, table: TableId, new: u64, removed: u64) {
+        let updated = new.min(removed);
+        self.change(table, |usage| {
+            usage.updated += updated;
+            usage.inserted += new - updated;
+            usage.deleted += removed - updated;
+        });
+    }
+
+    /// `pg_stat_reset`.
+    pub(crate) fn forget(&self, is_meant: impl Fn(TableId) -> bool) {
+        self.0.lock().retain(|table, _| !is_meant(*table));
+    }
+
+    fn change(&self, table: TableId, change: impl FnOnce(&mut TableUsage)) {
+        let mut tables = self.0.lock();
+        if tables.len() >= TABLES_MAX {
+            tables.clear();
+        }
+        change(tables.entry(table).or_default());
+    }
+}
