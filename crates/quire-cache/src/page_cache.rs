@@ -1,3 +1,5 @@
+//! The page cache: looks a page up in memory, then on disk, then asks its source.
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,3 +1,5 @@
+//! `StorageClient`: the handle that a compute node has of the storage service, and its deadlines.
+
 use std::sync::Arc;
 use std::time::Duration;
 

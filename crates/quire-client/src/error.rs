@@ -1,3 +1,5 @@
+//! Errors of calls to storage.
+
 use quire_types::TxnId;
 use tonic::{Code, Status};
 

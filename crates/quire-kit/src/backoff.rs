@@ -1,3 +1,5 @@
+//! Exponential backoff with jitter.
+
 use std::time::Duration;
 
 use crate::random;

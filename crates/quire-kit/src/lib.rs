@@ -16,8 +16,8 @@ pub mod threads;
 
 mod thread_value;
 
-mod gathering;
-pub use gathering::Gathering;
+mod batching;
+pub use batching::Gathering;
 
 mod shutdown;
 pub use shutdown::Shutdown;

@@ -1,3 +1,5 @@
+//! The signal by which tasks are told to stop.
+
 use tokio_util::sync::CancellationToken;
 
 /// Tells many tasks to stop. Cheap to clone.

@@ -1,3 +1,5 @@
+//! The client side of connections between nodes.
+
 use std::io;
 use std::sync::Arc;
 

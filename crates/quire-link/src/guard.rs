@@ -1,3 +1,5 @@
+//! Authorization of calls: which kind of node may make which.
+
 use std::task::{Context, Poll};
 
 use futures::future::{Either, Ready, ready};

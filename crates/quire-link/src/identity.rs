@@ -1,3 +1,5 @@
+//! The role of a node, as its certificate states it.
+
 use std::fmt;
 
 use x509_certificate::X509Certificate;

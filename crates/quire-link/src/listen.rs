@@ -1,3 +1,5 @@
+//! The server side of connections between nodes, with the TLS handshake.
+
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;

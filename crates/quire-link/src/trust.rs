@@ -1,3 +1,5 @@
+//! A node's certificate, key and authority, read again when their files change.
+
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;

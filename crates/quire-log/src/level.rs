@@ -1,3 +1,5 @@
+//! Feature levels of the log, for rolling upgrades.
+
 use std::fmt;
 use std::sync::Arc;
 

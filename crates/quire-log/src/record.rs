@@ -1,3 +1,5 @@
+//! The records of certification that a replica persists.
+
 use quire_types::{Lsn, Outcome, RowId, RowSet, TableId, TxnId};
 
 /// What a replica writes down beside the changes, so that after a restart it decides as if there had been none.

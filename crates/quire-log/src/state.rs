@@ -1,3 +1,5 @@
+//! The replicated state machine: applies entries, and remembers their outcomes.
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 

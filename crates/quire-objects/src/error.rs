@@ -1,3 +1,5 @@
+//! Errors of the object store.
+
 use std::io;
 
 /// Why an object operation failed.

@@ -1,3 +1,5 @@
+//! `Objects`: put-if-absent, range reads and listings, with limits and counters.
+
 use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Macros for operators that pass every row of their one input on.
+
 /// An operator's name and its only input, `input`: a part of its `impl ExecutionPlan`. `over` makes it again for another input.
 #[macro_export]
 macro_rules! has_one_input {

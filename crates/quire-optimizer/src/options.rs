@@ -1,3 +1,5 @@
+//! The switches of the optimizer's rules.
+
 use std::hash::{Hash, Hasher};
 
 use datafusion::common::extensions_options;

@@ -1,4 +1,4 @@
-//! Where in a plan the values of a column come from.
+//! Column lineage: where in a plan the values of a column come from.
 //!
 //! Columns are known by their place in a schema: names change on the way down, and may be ambiguous.
 

@@ -1,3 +1,5 @@
+//! The trait by which rules get the statistics of tables.
+
 use std::fmt::Debug;
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Who is let in: what the operator's files say, and what a client has to show.
+//! Authentication: the operator's rules, and the proof that a client must give.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

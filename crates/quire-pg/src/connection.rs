@@ -1,4 +1,4 @@
-//! One client's conversation.
+//! The message loop of one connection.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

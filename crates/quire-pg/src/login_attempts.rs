@@ -1,4 +1,4 @@
-//! How often somebody may try a password: a few times at once, and then a few times a second.
+//! The rate limit of password attempts: a few times at once, and then a few times a second.
 //!
 //! Attempts are counted by role and by where they come from, so that nobody can keep a role's owner out from elsewhere. An attempt is counted before its
 //! password is looked at, whatever it is: who has many connections would not wait for the answers to wrong ones. A right one is taken back, so that

@@ -1,3 +1,5 @@
+//! Copies views of strings out of the pages that they point into.
+
 use std::sync::Arc;
 
 use arrow::array::AsArray;

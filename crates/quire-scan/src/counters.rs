@@ -1,3 +1,5 @@
+//! The counters of a scan.
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arrow::array::{Array, ArrayRef};

@@ -40,7 +40,7 @@ mod mask;
 
 mod tabulate;
 
-mod verdicts;
+mod dictionary_filter;
 
 mod compact;
 pub use compact::compact;

@@ -27,23 +27,23 @@ use crate::morsel::{Morsel, Part, implicit_first, may_have_deletes};
 use crate::prune::{of_bounds, surviving_row_groups};
 use crate::seek::Seek;
 use crate::spec::is_dynamic;
-use crate::verdicts::Verdicts;
+use crate::dictionary_filter::Verdicts;
 use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpec, Tier};
 
-mod ahead;
+mod prefetch;
 mod by_index;
 mod documents;
 mod first_rows;
 mod member_bounds;
-mod strays;
+mod unordered_rows;
 #[cfg(test)]
 mod tests;
 
-use ahead::Ahead;
+use prefetch::Ahead;
 use documents::ByParts;
 pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
-use strays::Strays;
+use unordered_rows::Strays;
 
 /// Strays that a stream keeps when a range ends, at most, to give them with the next one's rows.
 const STRAYS_KEPT: usize = 1 << 16;

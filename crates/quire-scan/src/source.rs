@@ -1,3 +1,5 @@
+//! `ColumnSource`: where a scan gets its pages and indexes from.
+
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;

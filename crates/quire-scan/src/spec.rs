@@ -1,3 +1,5 @@
+//! `ScanSpec`: the rows, columns and predicates of a scan.
+
 use std::sync::Arc;
 
 use arrow::array::{Array, new_null_array};

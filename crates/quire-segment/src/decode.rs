@@ -1,3 +1,5 @@
+//! Decodes footers and pages of segments.
+
 use std::io::Cursor;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Encodes rows as a Parquet segment.
+
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};

@@ -1,3 +1,5 @@
+//! Errors of encoding and decoding.
+
 use arrow::error::ArrowError;
 use parquet::errors::ParquetError;
 use quire_types::SegmentId;

@@ -1,3 +1,5 @@
+//! Sorts rows by the clustering key.
+
 use std::cmp::Ordering;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, make_comparator};

@@ -1,3 +1,5 @@
+//! Errors at the start of a storage node.
+
 use quire_types::NodeId;
 
 /// Why a storage node does not start.

@@ -1,3 +1,5 @@
+//! The options of a storage node.
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;

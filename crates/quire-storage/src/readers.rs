@@ -1,4 +1,4 @@
-//! Old snapshots that somebody still reads at, by what compute nodes say.
+//! Leases on old snapshots, which compute nodes renew.
 //!
 //! Each node hears it for itself and keeps what it has for them. Nothing of it is in the log: who has just started waits until every reader must
 //! have been heard, before it gives up anything that left earlier.

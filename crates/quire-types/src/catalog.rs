@@ -1,3 +1,5 @@
+//! The catalog: definitions of schemas, tables, columns, constraints and views.
+
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, OnceLock};

@@ -1,3 +1,5 @@
+//! Targets of COMMENT ON.
+
 use std::sync::Arc;
 
 use crate::{Catalog, ColumnId, DatabaseId, FunctionId, RoleId, SchemaId, TableId, TypeId, TypeKind};

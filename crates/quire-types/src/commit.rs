@@ -1,3 +1,5 @@
+//! A commit as the log gets it, and its outcomes.
+
 use bytes::Bytes;
 
 use crate::{CatalogChange, Lsn, Need, Notification, RowId, RowSet, SegmentId, SegmentMeta, TableId, TxnId};

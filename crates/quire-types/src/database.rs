@@ -1,3 +1,5 @@
+//! Definitions of databases.
+
 use std::sync::Arc;
 
 use crate::{Catalog, DEFAULT_SCHEMA, DatabaseId, SchemaDef, SchemaId, UserFunctions, UserTypes};

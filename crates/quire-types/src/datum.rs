@@ -1,3 +1,5 @@
+//! Single values, as manifests keep bounds.
+
 /// A value in a manifest: the minimum or maximum of a page.
 ///
 /// Only types with a total order that every reader agrees on have one; the others (bytea of unbounded

@@ -1,3 +1,5 @@
+//! Precision and scale of numerics beyond 38 digits.
+
 use crate::SqlType;
 
 /// What a `numeric(precision, scale)` says that does not fit into 128 bits, or has its point outside its digits.

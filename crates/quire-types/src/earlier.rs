@@ -1,3 +1,5 @@
+//! The catalog of an earlier point, with the rights of now.
+
 use std::sync::Arc;
 
 use crate::Catalog;

@@ -1,3 +1,5 @@
+//! The element type of an array, small enough to be copied.
+
 use std::collections::HashSet;
 use std::sync::{LazyLock, PoisonError, RwLock};
 

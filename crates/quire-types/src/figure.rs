@@ -1,3 +1,5 @@
+//! The geometric types.
+
 /// What a geometric type has values of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Figure {

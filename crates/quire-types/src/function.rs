@@ -1,3 +1,5 @@
+//! Definitions of functions, procedures, aggregates and triggers.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,3 +1,5 @@
+//! Identifiers and positions: LSNs, and ids of tables, columns, rows and segments.
+
 use std::fmt;
 
 macro_rules! id {

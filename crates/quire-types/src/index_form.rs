@@ -1,3 +1,5 @@
+//! Definitions of indexes: keys, predicate, method.
+
 use crate::{ColumnId, ConstraintKind, SqlType};
 
 /// What CREATE INDEX says of an index beyond its columns.

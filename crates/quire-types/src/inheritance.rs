@@ -1,3 +1,5 @@
+//! Definitions of partitioning and inheritance.
+
 use std::sync::Arc;
 
 use crate::{Catalog, ColumnId, Datum, IndexKey, TableDef, TableId};

@@ -1,3 +1,5 @@
+//! Manifests: the segments of a table, their row groups and pages.
+
 use bytes::Bytes;
 
 use crate::{ColumnId, Datum, PageId, RowId, SegmentId, TableId, Term, page_source::PageRead};

@@ -1,3 +1,5 @@
+//! Notifications of NOTIFY.
+
 use crate::DatabaseId;
 
 /// What NOTIFY tells those who listen, once its transaction has committed.

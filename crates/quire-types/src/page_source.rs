@@ -1,3 +1,5 @@
+//! `PageSource`: the trait of whatever serves encoded pages.
+
 use async_trait::async_trait;
 use bytes::Bytes;
 

@@ -1,3 +1,5 @@
+//! Definitions of row-level security.
+
 use crate::{PUBLIC, RoleId, ViewRead};
 
 /// Row-level security of a table.

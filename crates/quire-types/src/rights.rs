@@ -1,3 +1,5 @@
+//! Privileges, and grants of them.
+
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::{BitAnd, BitOr, Not};

@@ -1,3 +1,5 @@
+//! Definitions of roles and their memberships.
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

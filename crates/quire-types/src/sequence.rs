@@ -1,3 +1,5 @@
+//! Definitions of sequences.
+
 use crate::{ColumnId, SchemaId, SqlType, TableId};
 
 /// A sequence: numbers that are given out once each, in no promised order across compute nodes.

@@ -1,3 +1,5 @@
+//! SQL types, and the Arrow types that their values have.
+
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};

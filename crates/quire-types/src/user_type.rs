@@ -1,3 +1,5 @@
+//! Definitions of enums, domains, composite types and ranges.
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;

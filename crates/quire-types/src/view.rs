@@ -1,3 +1,5 @@
+//! The state of the database at one LSN, and the changes that lead from one to the next.
+
 use std::sync::Arc;
 
 use imbl::OrdMap;

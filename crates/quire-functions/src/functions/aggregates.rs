@@ -8,7 +8,7 @@ use datafusion::logical_expr::{
     Cast, ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 
 /// Stands around the argument of a `sum` while it is planned, if that is of the type `real`.
 pub const OF_REALS: &str = "quire_of_reals";

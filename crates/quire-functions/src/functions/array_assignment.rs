@@ -11,7 +11,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::SqlType;
 
 use super::arrays::{Made, gathered, item_bytes, item_of, list_as, result_item, same, values_as, whole};
-use super::forms::{Function, Gives, Kind, variadic};
+use super::overloads::{Function, Gives, Kind, variadic};
 use super::native::{Call, is_text, shown_type, sql_error};
 use crate::SqlError;
 use crate::values::{Dimension, Shape};

@@ -9,7 +9,7 @@ use datafusion::logical_expr::ScalarUDF;
 
 use super::arrays::arrays_of;
 use super::column_builders::int4s;
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
 use crate::values::{Dimension, Shape};
 

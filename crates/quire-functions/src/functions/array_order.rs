@@ -10,7 +10,7 @@ use datafusion::logical_expr::ScalarUDF;
 
 use super::arrays::lists_alike;
 use super::column_builders::int4s;
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
 use crate::values::Shape;
 

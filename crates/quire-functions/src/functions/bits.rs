@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Grou
 use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s, int8s};
-use super::forms::{Form, Function, Gives, Kind, each1, each2, each3, form};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use super::native::{Call, no_function, sql_error};
 use crate::SqlError;
 

@@ -1,4 +1,4 @@
-//! Names of calls.
+//! The names by which the planner knows calls of functions.
 //!
 //! The planner names an expression whenever it asks for its type, and all that it is made of: a name is as long as the expression, and of a
 //! sum of some hundred terms, which are calls within calls, names took minutes. So only the outer calls are written out.

@@ -13,7 +13,7 @@ use quire_types::SqlType;
 use regex::{NoExpand, Regex, RegexBuilder};
 
 use super::arrays::arrays_of;
-use super::forms::{Function, Gives, Kind, each3, form};
+use super::overloads::{Function, Gives, Kind, each3, form};
 use super::native::{Call, plain};
 use crate::SqlError;
 use crate::values::without_case;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use quire_types::{Catalog, SqlType, TIMETZ_BYTES, UserTypes};
 
 use super::calendar::{DAY, SECOND, to_local};
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::sql_error;
 use super::result_limits::Memory;
 use super::session_config::in_configuration;

@@ -5,7 +5,7 @@ use quire_types::SqlType;
 
 use super::calendar::{JULIAN_EPOCH, is_infinite_date, out_of_range};
 use super::column_builders::{Row, dates, int4s};
-use super::forms::{Form, Function, Gives, Kind, each2, form};
+use super::overloads::{Form, Function, Gives, Kind, each2, form};
 use crate::SqlError;
 
 use Kind::{Date, Int4, Int8};

@@ -12,7 +12,7 @@ use super::calendar::{
 use super::column_builders::{Row, bools, dates, intervals, times, timestamps, timestamptzs};
 use super::date_arithmetic;
 use super::extract::age;
-use super::forms::{Function, Gives, Kind, each1, each2, each3, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::native::Call;
 use super::zoned_times;
 use crate::SqlError;

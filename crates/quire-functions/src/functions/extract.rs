@@ -11,7 +11,7 @@ use super::calendar::{
     unit_not_supported,
 };
 use super::column_builders::{Row, float8s, intervals, numerics, timestamps, timestamptzs};
-use super::forms::{Function, Gives, Kind, constant_text, each2, each3, form, numeric_field, result_scale};
+use super::overloads::{Function, Gives, Kind, constant_text, each2, each3, form, numeric_field, result_scale};
 use super::native::Call;
 use super::zoned_times::zoned;
 use crate::SqlError;

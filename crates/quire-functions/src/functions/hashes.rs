@@ -3,7 +3,7 @@
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::{Row, bools, int4s, int8s};
-use super::forms::{Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 
 use Kind::{Bool, Float8, Int4, Int8, Text};

@@ -8,7 +8,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use super::column_builders::{Row, bools, wanted};
-use super::forms::{Form, Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, form};
 use super::json::texts_of;
 use super::json_parts::each_path;
 use super::native::{Call, plain, sql_error};

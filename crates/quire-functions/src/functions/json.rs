@@ -10,7 +10,7 @@ use quire_types::{SqlType, is_range};
 
 use super::arrays::{arrays_of, whole as whole_array};
 use super::column_builders::Row;
-use super::forms::{Function, Gives, Kind, each1, each2, form, variadic};
+use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::native::{Call, sql_error};
 use super::rows::NAMED;
 use super::text::outputs;

@@ -12,7 +12,7 @@ use quire_types::SqlType;
 
 use super::arrays::arrays_of;
 use super::column_builders::{Row, int4s};
-use super::forms::{Function, Gives, Kind, each1, each2, form, variadic};
+use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::native::Call;
 use crate::json::{self, Key, at_path, items, kind, member, members, nth};
 use crate::{SqlError, values};

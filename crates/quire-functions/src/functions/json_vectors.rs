@@ -6,7 +6,7 @@ use arrow::array::{Array as _, ArrayRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
 use super::text_search::configured;
 use crate::{SqlError, json};

@@ -10,7 +10,7 @@ use quire_types::SqlType;
 
 use super::column_builders::{Row, bools};
 use super::enums::enum_value;
-use super::forms::{Function, Gives, Kind, each1, each2, form, variadic};
+use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::json_parts::{Paths, each_path};
 use super::native::{Call, plain};
 use crate::SqlError;
@@ -122,7 +122,7 @@ pub(super) fn operators() -> Vec<ScalarUDF> {
 }
 
 /// Forms for a value and an array of texts, which may be in quotes.
-fn of_keys(gives: Kind, run: fn(&Call) -> Result<ArrayRef>) -> Vec<super::forms::Form> {
+fn of_keys(gives: Kind, run: fn(&Call) -> Result<ArrayRef>) -> Vec<super::overloads::Form> {
     vec![form(&[Jsonb, Kind::Array], Gives::Is(gives), run), form(&[Jsonb, Text], Gives::Is(gives), run)]
 }
 

@@ -7,7 +7,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::{Row, wanted};
-use super::forms::{Form, Function, Gives, Kind, form};
+use super::overloads::{Form, Function, Gives, Kind, form};
 use super::native::{Call, sql_error};
 
 use Kind::{Macaddr, Macaddr8};

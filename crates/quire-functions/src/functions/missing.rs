@@ -1,4 +1,4 @@
-//! What stands for a function that is not there, so that its error can say with which types it was called.
+//! A stand-in for a function that does not exist, so that its error can say with which types it was called.
 
 use std::sync::Arc;
 

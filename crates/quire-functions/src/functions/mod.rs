@@ -38,7 +38,7 @@ mod intervals;
 pub use intervals::interval_length;
 
 mod column_builders;
-mod forms;
+mod overloads;
 mod result_limits;
 
 mod calendar;
@@ -94,8 +94,8 @@ mod array_order;
 mod array_search;
 mod array_text;
 mod arrays;
-mod given_rows;
-pub use given_rows::GIVEN_ROWS;
+mod values_list;
+pub use values_list::GIVEN_ROWS;
 mod subscripts;
 pub use subscripts::{SLICES, SUBSCRIPTS, Subscripts};
 mod citext;
@@ -139,7 +139,7 @@ mod text_search;
 pub use coalesce::document_among;
 mod moving_frames;
 pub use moving_frames::over_frames;
-mod ordered;
+mod ordered_set_aggregates;
 mod variadic;
 pub use variadic::VARIADIC;
 mod variance;
@@ -188,7 +188,7 @@ impl Functions {
             context.register_udaf(function.clone());
         }
         context.register_udtf("generate_series", Arc::new(series::SeriesFunction));
-        context.register_udtf(GIVEN_ROWS, Arc::new(given_rows::GivenRowsFunction));
+        context.register_udtf(GIVEN_ROWS, Arc::new(values_list::GivenRowsFunction));
     }
 }
 
@@ -219,7 +219,7 @@ fn named() -> Vec<ScalarUDF> {
         json_parts::udfs(),
         jsonb::udfs(),
         json_path::udfs(),
-        ordered::udfs(),
+        ordered_set_aggregates::udfs(),
         records::udfs(),
         rows::udfs(),
         array_assignment::udfs(),

@@ -1,4 +1,4 @@
-//! What our functions have in common: a name, how arguments are brought to types, what comes out, and the work.
+//! The base of our scalar functions: a name, how arguments are brought to types, what comes out, and the work.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use arrow::array::{Array as _, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
 use crate::SqlError;
 use crate::values::is_blank;

@@ -5,7 +5,7 @@ use base64::alphabet::BCRYPT;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 
-use super::forms::{Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 
 const PREFIX: &str = "$2a$";

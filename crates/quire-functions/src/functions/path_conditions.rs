@@ -14,7 +14,7 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column, IsNotNullExpr, 
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_types::Comparison;
 
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::jsonb::key_function;
 use super::native::Call;
 use crate::SqlError;

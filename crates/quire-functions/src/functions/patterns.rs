@@ -4,7 +4,7 @@ use arrow::array::ArrayRef;
 use datafusion::common::Result as Planned;
 use datafusion::logical_expr::ScalarUDF;
 
-use super::forms::{Form, Function, Gives, Kind, each2, form};
+use super::overloads::{Form, Function, Gives, Kind, each2, form};
 use super::native::Call;
 use crate::SqlError;
 

@@ -5,7 +5,7 @@ use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::{Row, float8s};
 use super::exact;
-use super::forms::{Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 
 use Kind::Float8;
@@ -43,11 +43,11 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 }
 
 /// A float's logarithm to the base of ten.
-fn of_ten() -> super::forms::Form {
+fn of_ten() -> super::overloads::Form {
     form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| logarithm(v, f64::log10))))
 }
 
-fn power_forms() -> Vec<super::forms::Form> {
+fn power_forms() -> Vec<super::overloads::Form> {
     let of_floats = form(&[Float8, Float8], Gives::Is(Float8), |call| float8s(each2(call.float8(0), call.float8(1), power)));
     vec![of_floats, exact::power()]
 }

@@ -14,7 +14,7 @@ use quire_types::{AttributeDef, SqlType, TypeId};
 use super::canonical::canonical_array;
 use super::compared_keys::compared_keys;
 use super::enums::{named_last, places_of};
-use super::forms::{Function, Gives, Kind, constant_text, form, variadic};
+use super::overloads::{Function, Gives, Kind, constant_text, form, variadic};
 use super::intervals::lengths;
 use super::native::{Call, plain, sql_error};
 use super::rows::present;

@@ -22,7 +22,7 @@ use super::calendar::{add_interval, add_interval_in, out_of_range};
 use super::cast::cast_scalar;
 use super::clock::home_of;
 use super::exact::is_exact;
-use super::forms::{Form, Function, Gives, Kind, form};
+use super::overloads::{Form, Function, Gives, Kind, form};
 use super::native::{Call, no_function, sql_error};
 use crate::SqlError;
 use crate::values::Home;

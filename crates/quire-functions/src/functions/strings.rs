@@ -8,7 +8,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::Row;
-use super::forms::{Function, Gives, Kind, each1, each2, each3, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::native::Call;
 use super::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, joined, requested};
 use crate::SqlError;

@@ -17,7 +17,7 @@ use quire_types::{FIELD_SQL_TYPE, SqlType};
 
 use super::arrays::arrays_of;
 use super::cast::is_noted;
-use super::forms::{Function, Gives, Kind, variadic};
+use super::overloads::{Function, Gives, Kind, variadic};
 use super::native::{Call, plain, shown_type, sql_error};
 use super::{cast, hstore, json_parts};
 use crate::SqlError;

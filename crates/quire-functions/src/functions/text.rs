@@ -7,7 +7,7 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s};
-use super::forms::{Function, Gives, Kind, each1, form, variadic};
+use super::overloads::{Function, Gives, Kind, each1, form, variadic};
 use super::native::{Call, sql_error};
 use super::regexp::{substring_by_pattern, substring_by_similar};
 use super::result_limits::{self, Growing, Room};
@@ -355,7 +355,7 @@ fn joins() -> Vec<ScalarUDF> {
 }
 
 /// The parts of a text between separators, perhaps with one that stands for NULL.
-fn split() -> Vec<super::forms::Form> {
+fn split() -> Vec<super::overloads::Form> {
     vec![
         form(&[Text, Text], Gives::List(Text), |call| {
             call.text_lists(call.text(0).iter().zip(call.text(1)).map(|(text, separator)| Ok(text.map(|t| pieces(t, separator)))))

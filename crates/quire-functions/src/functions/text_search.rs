@@ -9,7 +9,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use super::column_builders::{Row, bools, int4s, wanted};
-use super::forms::{Form, Function, Gives, Kind, each1, each2, each3, form};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use super::json_parts::{Paths, each_path};
 use super::native::{Call, plain, sql_error};
 use crate::text_search::{

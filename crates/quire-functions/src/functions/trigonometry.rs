@@ -10,7 +10,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::{Row, float8s};
-use super::forms::{Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use super::native::Call;
 use crate::SqlError;
 

@@ -5,7 +5,7 @@ use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use super::column_builders::{Row, bools};
-use super::forms::{Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 
 use Kind::{Bool, Text};

@@ -7,7 +7,7 @@ use md5::{Digest, Md5};
 use sha1::Sha1;
 use uuid::{Builder, Bytes, Uuid};
 
-use super::forms::{Function, Gives, Kind, each2, form};
+use super::overloads::{Function, Gives, Kind, each2, form};
 use super::native::Call;
 use crate::SqlError;
 

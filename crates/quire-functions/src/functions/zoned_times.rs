@@ -7,7 +7,7 @@ use quire_types::SqlType;
 use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range, unknown_zone};
 use super::column_builders::{bools, timestamptzs};
 use super::datetime::{overlap, span_zone};
-use super::forms::{Form, Function, Gives, Kind, each2, form};
+use super::overloads::{Form, Function, Gives, Kind, each2, form};
 use super::native::{Call, sql_error};
 use crate::values::datetime::Zone;
 use crate::values::seconds;

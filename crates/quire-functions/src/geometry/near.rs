@@ -1,4 +1,4 @@
-//! Comparisons in which a millionth does not count.
+//! Comparisons of coordinates with PostgreSQL's tolerance of a millionth.
 
 const NEAR: f64 = 1e-6;
 

@@ -2,7 +2,7 @@
 
 use super::ValueError;
 use super::array_shape::{DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
-use super::composite::{is_blank, trimmed};
+use super::array_output::{is_blank, trimmed};
 
 /// The items of an array in text, those of all dimensions.
 pub fn array_items(text: &str) -> Result<Vec<Option<String>>, ValueError> {

@@ -1,3 +1,5 @@
+//! Errors of input functions and casts.
+
 use quire_types::SqlType;
 
 /// A value that a type does not take, in Postgres' words.

@@ -45,9 +45,9 @@ pub use array_shape::{Arrays, DIMENSIONS_MAX, Dimension, ITEMS_MAX, MARKED_MIN, 
 mod array_text;
 pub use array_text::{array_items, read_array};
 
-mod composite;
-pub use composite::write_array;
-pub(crate) use composite::{array_literal, is_blank, trimmed};
+mod array_output;
+pub use array_output::write_array;
+pub(crate) use array_output::{array_literal, is_blank, trimmed};
 
 mod records;
 pub(crate) use records::{Way, composed, filled, joined, part, with_part};

@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, Field, TimeUnit, TimestampMicrosecondType};
 use quire_types::{SqlType, is_range};
 
 use super::array_shape::Shape;
-use super::composite::{delimiter, write_dimensions, write_item};
+use super::array_output::{delimiter, write_dimensions, write_item};
 use super::records::{parts, structs, write_part};
 use super::{Arrays, Home, Style, ValueError, in_zone, write_styled};
 

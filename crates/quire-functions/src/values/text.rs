@@ -9,7 +9,7 @@ use arrow::datatypes::{
 };
 use quire_types::SqlType;
 
-use super::composite::write_array;
+use super::array_output::write_array;
 use super::datetime::{write_date, write_time, write_timestamp};
 use super::interval_text::write_interval;
 use super::nested::write_row;

@@ -1,4 +1,4 @@
-//! What joins give.
+//! Cardinality estimates of joins.
 
 use datafusion::common::{DFSchema, JoinType, NullEquality};
 use datafusion::logical_expr::utils::split_conjunction;

@@ -1,3 +1,5 @@
+//! Values as numbers, to interpolate between the bounds of a column.
+
 use datafusion::common::ScalarValue;
 
 /// A value's place on a line, for interpolation: numbers as they are, points in time in seconds, strings by their first bytes.

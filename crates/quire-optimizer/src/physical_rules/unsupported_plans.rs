@@ -1,4 +1,4 @@
-//! What DataFusion plans, and then refuses to run.
+//! Plans that DataFusion makes and then refuses to run.
 //!
 //! - Of groups without functions a limit says how many are enough (`SELECT DISTINCT … LIMIT 3`). It is put in before sorts are; when the rows come in
 //!   an order then, the operator asks for that of the limit.

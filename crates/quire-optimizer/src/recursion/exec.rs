@@ -1,4 +1,4 @@
-//! The operator.
+//! The physical operator of a recursive query.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Comments on objects.
+
 use quire_types as t;
 
 use super::{Malformed, Result, required};

@@ -1,3 +1,5 @@
+//! Databases.
+
 use std::sync::Arc;
 
 use quire_types as t;

@@ -1,3 +1,5 @@
+//! Sequences.
+
 use quire_types as t;
 
 use super::{Malformed, Result, required};

@@ -1,4 +1,4 @@
-//! What is there from the start: the database, its owner, its schemas.
+//! Names and ids of the built-in database, owner, schemas and extensions.
 
 use quire_types::SchemaId;
 

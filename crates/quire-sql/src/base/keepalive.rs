@@ -1,4 +1,4 @@
-//! What TCP does to find out that a client is gone. The door puts it on the client's socket.
+//! TCP keep-alive settings of a session. quire-pg puts them on the client's socket.
 
 use std::time::Duration;
 

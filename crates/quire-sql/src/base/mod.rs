@@ -9,7 +9,6 @@ pub(crate) mod oids;
 pub(crate) mod options;
 pub(crate) mod parameters;
 pub mod password;
-pub(crate) mod pile;
 pub(crate) mod result;
 pub(crate) mod settings;
 pub(crate) mod time_zone;

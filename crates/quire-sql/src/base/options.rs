@@ -1,4 +1,4 @@
-//! What a node and a session are started with.
+//! Startup options of the engine and of a session.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a statement cost below SQL.
+//! Counters of a statement's scans and retries.
 
 /// What a session's last statement did below SQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! DROP of what nobody can make here.
+//! DROP of kinds of objects that Quire does not have, such as rules and operators.
 
 use arrow::array::AsArray;
 use arrow::compute::cast;

@@ -1,4 +1,4 @@
-//! DROP of what views read: refused, or they go too.
+//! Dependent views of a dropped relation: RESTRICT and CASCADE.
 
 use std::collections::BTreeSet;
 

@@ -16,7 +16,7 @@ pub(crate) mod drops;
 pub(crate) mod extensions;
 mod function_dependents;
 pub(crate) mod functions;
-pub(crate) mod further_actions;
+pub(crate) mod alter_table_extras;
 pub(crate) mod grants;
 pub(crate) mod index_forms;
 mod index_options;

@@ -1,4 +1,4 @@
-//! PARTITION BY and FOR VALUES: what they say, and whether it can be.
+//! Reads and validates PARTITION BY and FOR VALUES.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What no two rows of a table may have in common, ready to be looked for: columns, and what unique indexes compute.
+//! The unique keys of a table, ready for lookups: columns, and expressions of unique indexes.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Statements that read and change rows: INSERT, UPDATE, DELETE, MERGE, COPY, keys and foreign keys, and statements that need no plan.
 
 pub(crate) mod call_statement;
-pub(crate) mod changed_parts;
+pub(crate) mod changed_partitions;
 pub(crate) mod changed_views;
 pub(crate) mod column_defaults;
 pub(crate) mod conflict_index;

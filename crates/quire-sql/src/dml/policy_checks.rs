@@ -1,4 +1,4 @@
-//! What policies ask of the rows that a statement writes.
+//! WITH CHECK of row-level security policies.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What executing a statement gives.
+//! The result of executing a statement.
 
 use crate::base::cancel::Lifetime;
 use crate::base::result::{CopyOut, Rows};

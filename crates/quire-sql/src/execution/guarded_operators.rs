@@ -1,4 +1,4 @@
-//! Operators that are attended to, because they neither pause nor say what they hold.
+//! Wrappers that add cancellation and memory accounting to DataFusion's operators that lack them.
 //!
 //! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
 //! function keeps its rows and reserves nothing for them: they are counted as they go in and come out, and are refused when the node has no more

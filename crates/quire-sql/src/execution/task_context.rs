@@ -1,4 +1,4 @@
-//! What physical operators run with.
+//! The `TaskContext` of a running plan.
 
 use std::collections::HashMap;
 use std::sync::Arc;

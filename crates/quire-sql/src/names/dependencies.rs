@@ -1,4 +1,4 @@
-//! What depends on what: views on the relations that they read.
+//! Dependencies of views on the relations that they read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

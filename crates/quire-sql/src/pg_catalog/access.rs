@@ -15,7 +15,7 @@ use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::reg_casts::RegType;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
 use crate::postgres::oids::{database_of_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
@@ -451,7 +451,7 @@ fn on_relations(cell: &ScopeCell, args: &[ArrayRef], rows: usize, kind: ObjectKi
 
 /// The system's own relations are for everybody to read, but for passwords.
 fn on_system_relation(catalog: &Catalog, id: i64, role: RoleId, wanted: &[(Rights, bool)]) -> Option<bool> {
-    let relation = crate::pg_catalog::known::system_relation(id)?;
+    let relation = crate::pg_catalog::row_cache::system_relation(id)?;
     let is_open = !["pg_authid", "pg_shadow"].contains(&relation.name);
     let reads = wanted.iter().any(|(right, grantable)| *right == Rights::SELECT && !grantable);
     Some(catalog.access.is_superuser(role) || is_open && reads)

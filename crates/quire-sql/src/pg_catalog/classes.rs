@@ -18,7 +18,7 @@ use crate::names::extension_types;
 use crate::names::inherited::constraints_below;
 use crate::names::materialized_views::{owner, plain_views};
 use crate::pg_catalog::rows::{Row, count, int, oid, text, texts, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::sizes::table_bytes;
 use crate::pg_catalog::{access, deparse, domains, indexes, partitions, sequences, types};
 use crate::planner::sequence_relation;

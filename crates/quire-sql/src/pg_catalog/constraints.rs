@@ -5,7 +5,7 @@ use quire_types::{Catalog, ColumnId, ConstraintKind, Deferrable, IndexKey, KeyPa
 
 use crate::names::inherited::constraints_below;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{deparse, domains, indexes};
 use crate::postgres::oids::{constraint_oid, index_oid};
 use crate::postgres::operator_classes::{operator_between, operator_oid};

@@ -8,9 +8,9 @@ use quire_types::{Catalog, ColumnId, ConstraintKind, Deferrable, IndexForm, Inde
 
 use crate::pg_catalog::constraints::{attribute_number, column_list};
 use crate::pg_catalog::deparse;
-use crate::pg_catalog::known::Place;
+use crate::pg_catalog::row_cache::Place;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
 use crate::syntax::expressions::parse_sql_expression;

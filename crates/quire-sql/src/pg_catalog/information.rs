@@ -11,7 +11,7 @@ use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::updatable_views::has_instead;
 use crate::pg_catalog::rows::{Row, count, int, text};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::{access, deparse, domains, routines, sequences, triggers, types, viewdef};
 use crate::postgres::oids::schema_name;

@@ -2,7 +2,7 @@
 //!
 //! `relations` knows every relation and its columns; `fixed` has the rows that are the same everywhere (types, functions, operators);
 //! the other files make rows from what the session sees, by subject, so that oids, keys and defaults are the real ones. They are made for the
-//! first query that names them, and kept for others that see the same definitions ([`known`]). What is not mentioned in [`SystemSchema::rows`]
+//! first query that names them, and kept for others that see the same definitions ([`row_cache`]). What is not mentioned in [`SystemSchema::rows`]
 //! has no rows.
 
 mod access;
@@ -19,7 +19,7 @@ mod functions;
 mod holds;
 pub(crate) mod indexes;
 mod information;
-mod known;
+mod row_cache;
 mod locks;
 mod partitions;
 mod policies;
@@ -27,7 +27,7 @@ mod procs;
 mod ranges;
 mod routines;
 mod rows;
-mod seen;
+mod visible_catalog;
 pub(crate) mod sequence_functions;
 mod sequences;
 mod server;
@@ -60,7 +60,7 @@ use quire_types::PUBLIC;
 
 use crate::names::user_types;
 use crate::pg_catalog::rows::Row;
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::planner::catalog_provider::Database;
 use crate::postgres::fixed_rows;
 use crate::postgres::relations::{self, Relation};

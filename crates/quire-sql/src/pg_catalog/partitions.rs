@@ -12,7 +12,7 @@ use crate::names::inherited::constraints_below;
 use crate::pg_catalog::constraints::attribute_number;
 use crate::pg_catalog::indexes;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{argument, oids as named_oids};
 use crate::postgres::oids::index_oid;
 use crate::table::partitions::{array_of, part_type};

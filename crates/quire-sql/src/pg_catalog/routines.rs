@@ -15,7 +15,7 @@ use crate::names::functions::{shown_type, value_type};
 use crate::names::reg_casts::{type_oid as type_oid_named, user_type_oid};
 use crate::names::view_references::name_anew;
 use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, function_oids};
 use crate::postgres::builtin_types;
 use crate::postgres::oids::schema_name;

@@ -5,7 +5,7 @@ use quire_types::{Catalog, Generated, RightsTarget, SequenceDef, SqlType};
 
 use crate::names::sequence_defaults::{sequences_of, shown_default};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, deparse};
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;

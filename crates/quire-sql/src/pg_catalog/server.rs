@@ -9,7 +9,7 @@ use crate::base::parameters::{self, Parameter};
 use crate::base::result::WireType;
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
 use crate::pg_catalog::rows::{Row, int, oid, text, texts, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, indexes, viewdef};
 use crate::postgres::oids::{database_oid, schema_name};
 use crate::transaction::open_sessions::{OpenSession, Wait};

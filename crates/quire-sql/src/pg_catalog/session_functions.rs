@@ -18,7 +18,7 @@ use crate::pg_catalog::function_oids::function_oid;
 use crate::pg_catalog::udf::{
     Body, OfSession, argument, by_name, describe, flag, nothing, register_all, register_function, repeat, text_of, truths,
 };
-use crate::pg_catalog::{seen, types};
+use crate::pg_catalog::{visible_catalog, types};
 use crate::postgres::builtin_types::{self, row_type_name};
 use crate::syntax::ast;
 use crate::syntax::routine_parser::routine_named;
@@ -176,7 +176,7 @@ fn current_schemas(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<A
 
 fn to_regclass(cell: &ScopeCell, name: &str) -> Option<String> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = seen::Seen::of(&scope, &path);
+    let seen = visible_catalog::Seen::of(&scope, &path);
     Some(seen.class_name(seen.class_oid(&ast::object_name(name).ok()?).ok()??))
 }
 

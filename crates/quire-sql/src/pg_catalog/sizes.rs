@@ -3,8 +3,8 @@
 use quire_client::View;
 use quire_types::{Catalog, TableDef};
 
-use crate::pg_catalog::known::{Place, system_relation};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::row_cache::{Place, system_relation};
+use crate::pg_catalog::visible_catalog::Seen;
 
 pub(super) fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())

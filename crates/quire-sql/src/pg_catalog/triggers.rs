@@ -7,7 +7,7 @@ use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, Tri
 
 use crate::names::function_calls::shown_name;
 use crate::pg_catalog::rows::{Row, count, int, numbers, oid, text, truth};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::builtin_functions::trigger_function_name;
 use crate::postgres::oids::schema_name;
 

@@ -15,7 +15,7 @@ use datafusion::prelude::SessionContext;
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::syntax::ast;
 use crate::transaction::scope::ScopeCell;
 

@@ -10,7 +10,7 @@ use quire_types::{Catalog, TableDef};
 
 use crate::SqlError;
 use crate::pg_catalog::rows::{Row, count, int, oid, text};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{nothing, register_function};
 use crate::postgres::oids::{database_oid, index_oid, schema_name};
 use crate::syntax::catalog_queries::CATALOG_VERSION;

@@ -11,7 +11,7 @@ use quire_types::{SqlType, ViewDef};
 use crate::names::resolver::Resolver;
 use crate::names::view_references::written;
 use crate::pg_catalog::deparse::{Printer, as_written};
-use crate::pg_catalog::seen::Seen;
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::syntax::identifiers::fold;
 
 /// The definition, with a semicolon at its end.

@@ -22,7 +22,7 @@ use crate::names::planner_schema::{PlannerSchema, Within};
 use crate::names::view_references;
 use crate::planner::changed_views::ChangedViewRows;
 use crate::planner::enum_order;
-use crate::planner::shown_rows::{Beside, with_system_columns};
+use crate::planner::inherited_rows::{Beside, with_system_columns};
 use crate::planner::view_relations::Reads;
 use crate::transaction::row_locks;
 use crate::transaction::scope::ScopeCell;

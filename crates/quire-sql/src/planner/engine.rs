@@ -1,4 +1,4 @@
-//! What all sessions of a compute node share.
+//! `Engine`: the state that all sessions of a compute node share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

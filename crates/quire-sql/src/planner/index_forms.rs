@@ -1,4 +1,4 @@
-//! What the expressions of indexes are for rows: made where there are functions and types, and kept with the tables' pages.
+//! Compiles the expressions and predicates of indexes. The results are cached beside the tables' pages.
 
 use std::sync::Arc;
 

@@ -47,9 +47,9 @@ use crate::SqlError;
 use crate::execution::task_context::task_context;
 use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of};
 use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
-use crate::planner::rows_beside::{made_name, rows_beside};
+use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::{
-    infinite_parts, interval_keys, listed_rows, not_decorrelated, time_zone_casts, type_coercion, untyped_literals, volatile_values,
+    infinite_parts, interval_keys, row_in_lists, not_decorrelated, time_zone_casts, type_coercion, untyped_literals, volatile_values,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -87,7 +87,7 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
             session.config_options(),
             |_, _| {},
         )?;
-        infinite_parts::apply(time_zone_casts::apply(listed_rows::apply(plan)?, session.config_options())?)
+        infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)
     };
     // The planner refuses some of these before it looks for joins.
     let grouped = has_subquery(&plan, &is_grouped).then(|| plan.clone());

@@ -35,7 +35,7 @@ use crate::planner::functional_dependencies::TrueRelations;
 use crate::planner::index_forms;
 use crate::planner::per_row_subqueries::{State, reads_only_catalogs};
 use crate::planner::wire_type::wire_type;
-use crate::planner::{row_versions, shown_digits, system_columns, wide_lists};
+use crate::planner::{row_versions, display_scale, system_columns, wide_lists};
 use crate::postgres::builtin_types::row_type_name;
 use crate::syntax::column_names::{name_columns, shown};
 use crate::syntax::planner_form;
@@ -120,7 +120,7 @@ async fn prepared_shown(
     names: &[Option<String>],
 ) -> Result<Query, SqlError> {
     let plan = logical_plan(state, session, statement).await?;
-    let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).and_then(shown_digits::apply);
+    let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).and_then(display_scale::apply);
     with_columns(plan.map_err(datafusion_error)?, &with_type_names(state, names))
 }
 
@@ -179,7 +179,7 @@ async fn logical_plan(state: &mut SessionState, session: &State, statement: Stat
 fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusionError> {
     crate::planner::ties::apply(plan)
         .and_then(crate::planner::set_operations::apply)
-        .and_then(crate::planner::repeated_rows::apply)
+        .and_then(crate::planner::intersect_except_all::apply)
         .and_then(crate::planner::subqueries_below::apply)
         .and_then(|plan| crate::planner::per_row_subqueries::apply(plan, session))
         .and_then(crate::planner::correlated_columns::apply)

@@ -1,4 +1,4 @@
-//! What type a client is told that a column of a plan has.
+//! The PostgreSQL type of a result column.
 
 use arrow::datatypes::{DataType, Field};
 use quire_types::{FIELD_SQL_TYPE, SqlType};

@@ -1,4 +1,4 @@
-//! Numbers of things, and the things of numbers.
+//! Oids of objects, and objects by their oids.
 
 use quire_functions::quoted;
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, SchemaId, TableDef, TableId, TypeId};

@@ -1,4 +1,4 @@
-//! What a prepared statement takes and gives.
+//! Parse analysis: the types of a prepared statement's parameters and results.
 
 use std::sync::Arc;
 

@@ -22,7 +22,7 @@ use crate::planner::statement_stats::Running;
 use crate::session::advisory_locks::AdvisoryLocks;
 use crate::session::cursor_rows::Cursors;
 use crate::session::prepared::{Job, Prepared, Statements};
-use crate::session::procedural::read_functions::Procedural;
+use crate::session::procedural::function_cache::Procedural;
 use crate::session::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
 use crate::syntax::own_database::OwnDatabase;
 use crate::syntax::parse::{self, Parsed};

@@ -18,7 +18,7 @@ use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::transaction::cursor_places::CursorPlace;
-use crate::transaction::listed::ListedCursor;
+use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::open_sessions;
 use crate::transaction::row_locks::{Lock, locking};
 

@@ -1,4 +1,4 @@
-//! Which way each statement goes.
+//! Dispatches each statement to the code that runs it.
 
 use std::sync::Arc;
 

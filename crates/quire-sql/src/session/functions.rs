@@ -28,7 +28,7 @@ use crate::session::connection::Session;
 use crate::session::prepared::Repeated;
 use crate::session::procedural::block::Work;
 use crate::session::procedural::functions::{defines_same, read};
-use crate::session::procedural::read_functions::ReadBody;
+use crate::session::procedural::function_cache::ReadBody;
 use crate::session::transaction_block::{Block, is_transaction_control};
 use crate::syntax::bound_parameters;
 use crate::syntax::pg_statement::Command;

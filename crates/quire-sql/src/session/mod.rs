@@ -17,7 +17,7 @@ mod explain_expressions;
 mod explain_markup;
 mod explain_nodes;
 mod explain_operators;
-pub(crate) mod filled_schemas;
+pub(crate) mod schema_elements;
 pub(crate) mod functions;
 pub(crate) mod memory_pool;
 pub(crate) mod notifications;

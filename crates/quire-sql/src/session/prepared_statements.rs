@@ -21,7 +21,7 @@ use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
 use crate::syntax::type_names;
-use crate::transaction::listed::ListedStatement;
+use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::open_sessions;
 
 /// Statements a session may hold: far more than any driver keeps, and a bound on its memory.

@@ -1,4 +1,4 @@
-//! What nobody can make here: there is none of it but what is built in. CREATE and ALTER say so, DROP finds nothing.
+//! Kinds of objects that users cannot create in Quire. CREATE and ALTER say so, DROP finds nothing.
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 

@@ -1,4 +1,4 @@
-//! Aggregates that are others in disguise: what `array_agg` gathers, put together by a function.
+//! Aggregates that are rewritten as a function over the result of `array_agg`.
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,

@@ -1,4 +1,4 @@
-//! Small questions to a syntax tree, and small pieces for one.
+//! Helpers that inspect and build small parts of syntax trees.
 
 use std::ops::ControlFlow;
 

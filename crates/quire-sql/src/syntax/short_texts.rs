@@ -1,4 +1,4 @@
-//! Texts that are parsed in no time.
+//! Tells which statements are short enough to parse on the threads that serve connections.
 
 /// A text of so many bytes, and with so few parentheses, is parsed in some ten microseconds: the parser tries some things twice within each pair.
 const TEXT_BYTES_MAX: usize = 4 << 10;

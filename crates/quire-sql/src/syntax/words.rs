@@ -1,4 +1,4 @@
-//! Small questions to tokens, and tokens for those that the parser is given.
+//! Helpers that inspect and build tokens.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};

@@ -1,4 +1,4 @@
-//! By which ids the page cache keeps what is taken out of documents.
+//! Cache ids of computed pages: parts of documents, and GIN indexes.
 
 use std::collections::HashMap;
 

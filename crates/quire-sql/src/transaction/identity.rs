@@ -1,4 +1,4 @@
-//! Whose rights a session's statements have.
+//! The session user and the current role.
 
 use std::sync::Arc;
 

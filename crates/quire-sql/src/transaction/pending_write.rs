@@ -6,12 +6,12 @@ use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
+use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows, compact};
 use quire_types::{KeyAssert, RowId, SegmentMeta, TableId, TableWrite};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::base::pile::Pile;
 use crate::table::unique_key::UniqueKey;
 
 /// Keys that a commit names one by one; more, and it claims the whole table (`all_keys`). 64 Ki hashes are 1 MiB of log.
@@ -32,10 +32,10 @@ pub(crate) struct PendingWrite {
     pub(crate) segments: Vec<Arc<SegmentMeta>>,
     /// Deleted rows: committed ones, and rows of `segments`.
     pub(crate) deleted: Arc<RoaringTreemap>,
-    pub(crate) keys: Pile<KeyAssert>,
+    pub(crate) keys: Vector<KeyAssert>,
     pub(crate) all_keys: bool,
     /// Keys of the table that foreign keys of rows elsewhere point at.
-    pub(crate) key_reads: Pile<KeyAssert>,
+    pub(crate) key_reads: Vector<KeyAssert>,
     pub(crate) all_key_reads: bool,
     /// Every row was looked at, for a new constraint.
     pub(crate) unwritten: bool,
@@ -54,7 +54,7 @@ impl PendingWrite {
 
     /// True when it changes nothing.
     pub(crate) fn is_empty(&self) -> bool {
-        let claims = self.unwritten || self.all_key_reads || self.key_reads.len() > 0;
+        let claims = self.unwritten || self.all_key_reads || !self.key_reads.is_empty();
         !self.truncate && !claims && self.batches.is_empty() && self.segments.is_empty() && self.deleted.is_empty()
     }
 
@@ -72,7 +72,7 @@ impl PendingWrite {
     /// New rows could be excluded by whatever others write beside them: nobody else may add any until the commit.
     pub(crate) fn claim_constraint(&mut self, constraint: u32) {
         if !self.all_keys {
-            self.keys.extend(vec![KeyAssert { constraint, hash: 0 }]);
+            self.keys.push_back(KeyAssert { constraint, hash: 0 });
         }
     }
 
@@ -153,8 +153,8 @@ impl PendingWrite {
             self.key_reads.clear();
         }
         let row_count = self.batch_rows() as u64;
-        let sorted = |keys: Pile<KeyAssert>| {
-            let mut keys = keys.into_vec();
+        let sorted = |keys: Vector<KeyAssert>| {
+            let mut keys: Vec<KeyAssert> = keys.into_iter().collect();
             keys.sort_unstable();
             keys.dedup();
             keys

@@ -1,4 +1,4 @@
-//! What statements do to rows, as triggers are told of it.
+//! Trigger events: the rows that a statement inserts, updates and deletes.
 
 use std::sync::Arc;
 

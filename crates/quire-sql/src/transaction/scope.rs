@@ -21,7 +21,7 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
 use crate::transaction::ephemeral_relations::EphemeralRelations;
-use crate::transaction::listed::Listed;
+use crate::transaction::named_statements::Listed;
 use crate::transaction::notifications::Inbox;
 use crate::transaction::open_sessions::{OpenSession, OpenSessions};
 use crate::transaction::progress::Progress;

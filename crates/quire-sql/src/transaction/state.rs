@@ -20,7 +20,7 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::read_set::Reads;
 use crate::table::unique_key::KeyRows;
 use crate::transaction::deferred_checks::Deferred;
-use crate::transaction::first_rights::first_rights;
+use crate::transaction::default_privileges::first_rights;
 use crate::transaction::notifications::Said;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_locks::Lock;

@@ -1,4 +1,4 @@
-//! Whose the objects are, when several logs use one store: that of a database, and those that were restored from it.
+//! Timelines: which log owns the objects, when several logs use one store: that of a database, and those that were restored from it.
 //!
 //! Each restored log has a number of its own there, its timeline, which is the upper half of its Raft terms. A segment's name has the term in
 //! which it was written, so it says by whom. A log removes only segments of its own, and none that another one was restored with. Of a log that

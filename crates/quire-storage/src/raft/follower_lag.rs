@@ -1,4 +1,4 @@
-//! How a follower stands to the log, by what its leader says of it.
+//! Whether a follower has caught up with the log, judged by its leader's heartbeats.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Large entries go ahead of themselves.
+//! Large entries are sent to the followers before they are appended, so that they hold up no other commit.
 //!
 //! An entry holds up every later one until a majority has it. So the bytes of a large one are brought to the other nodes first, over
 //! connections of their own, while others' entries go on. Then the entry is proposed, and the message that appends it only names its bytes.

@@ -1,4 +1,4 @@
-//! Who may take part in the group.
+//! Keeps a node with a new or damaged disk from voting until it has caught up.
 //!
 //! Raft rests on a node never forgetting its vote and its log. A node whose disk was lost, and that comes back empty under its old number, has
 //! forgotten both: with its vote a leader of the past could be elected, with its acknowledgement that leader could commit. So a node without the

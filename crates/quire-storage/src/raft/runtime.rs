@@ -1,4 +1,4 @@
-//! What openraft has of the world: time, tasks and random numbers by way of `quire-kit`, and most of what tasks share as tokio has it.
+//! openraft's async runtime: time, tasks and random numbers by way of `quire-kit`, and most of what tasks share as tokio has it.
 
 use std::future::Future;
 use std::io;

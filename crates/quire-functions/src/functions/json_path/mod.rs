@@ -13,7 +13,7 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 
 use self::run::{Fault, Patterns, Run};
 use super::column_builders::{Row, bools};
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
 use crate::SqlError;
 use crate::json::{self, Path, array, kind};

@@ -4,7 +4,7 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 
 use super::calendar::{to_local, to_utc};
 use super::column_builders::{Row, dates, timestamptzs};
-use super::forms::{Function, Gives, Kind, each2, form};
+use super::overloads::{Function, Gives, Kind, each2, form};
 use crate::SqlError;
 
 mod pattern;

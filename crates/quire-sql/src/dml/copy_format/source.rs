@@ -1,4 +1,4 @@
-//! What the data is written in: what COPY's ENCODING says, or a mark at its beginning.
+//! The encoding of COPY's data: its ENCODING option, or a byte order mark.
 
 use quire_functions::encodings::{Decoder, Encoding};
 

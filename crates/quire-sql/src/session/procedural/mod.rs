@@ -6,7 +6,7 @@ pub(crate) mod compiled;
 pub(crate) mod errors;
 pub(crate) mod functions;
 pub(crate) mod host;
-pub(crate) mod read_functions;
+pub(crate) mod function_cache;
 pub(crate) mod results;
 pub(crate) mod sql_text;
 pub(crate) mod statements;

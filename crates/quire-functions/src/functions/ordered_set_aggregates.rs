@@ -8,7 +8,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 
 use super::arrays::{arrays_of, values_as};
 use super::column_builders::float8s;
-use super::forms::{Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::native::{Call, plain, sql_error};
 use crate::SqlError;
 

@@ -1,4 +1,4 @@
-//! What a scan requests before it reads it, so that storage's latency is hidden.
+//! Prefetching: a scan requests pages before it reads them, which hides storage's latency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! What a table shows whose rows, or some of them, are in others: its partitions', or those of the tables that inherit from it.
+//! Scans of partitioned and inherited tables: a table's rows together with those of its descendants.
 //!
 //! To the planner it is a union of scans. So whatever it knows of tables holds for each of them by itself: conditions, statistics, kept plans.
 

@@ -1,4 +1,4 @@
-//! What a session keeps of its functions from call to call.
+//! A session's cache of parsed PL/pgSQL functions.
 
 use std::collections::HashMap;
 use std::sync::Arc;

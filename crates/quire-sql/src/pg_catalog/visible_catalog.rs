@@ -1,4 +1,4 @@
-//! What a session sees: what the catalogs' rows and functions are made from.
+//! The definitions and the search path of a session, from which the catalogs' rows are made.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use quire_types::{Catalog, SchemaId};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::pg_catalog::known::{Known, system_relation};
+use crate::pg_catalog::row_cache::{Known, system_relation};
 use crate::postgres::oids::{schema_name, system_class_oid};
 use crate::syntax::identifiers::split;
 use crate::transaction::scope::Scope;

@@ -1,4 +1,4 @@
-//! The text form of arrays: `{1,NULL,"a b"}`.
+//! Writes the text form of arrays: `{1,NULL,"a b"}`.
 
 use arrow::array::{Array, ArrayRef};
 use quire_types::{Figure, SqlType};

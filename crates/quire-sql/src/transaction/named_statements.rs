@@ -1,4 +1,4 @@
-//! What a session has by name, as `pg_prepared_statements` and `pg_cursors` list it.
+//! A session's prepared statements and cursors, as `pg_prepared_statements` and `pg_cursors` list them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

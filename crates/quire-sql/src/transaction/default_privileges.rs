@@ -1,4 +1,4 @@
-//! Whose a new object is, and who may do what with it.
+//! The owner and the default privileges of a new object.
 
 use quire_types::{
     AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionChange, ObjectKind, RightsTarget, RoleId, SchemaId, TypeChange,

@@ -1,3 +1,5 @@
+//! A queue to a thread that handles its items in batches, as group commit does.
+
 use std::io;
 use std::sync::mpsc;
 
