@@ -469,6 +469,13 @@ fn lines_have_no_tabs_before_and_no_blanks_after_them() -> Result<()> {
 }
 
 #[test]
+fn a_file_of_a_crate_opens_with_what_it_is() -> Result<()> {
+    let is_code = |path: &str| path.starts_with("crates/") && path.ends_with(".rs") && !path.contains("tests");
+    let silent = files()?.into_iter().filter(|(path, text)| is_code(path) && !text.starts_with("//!"));
+    none(&silent.map(|(path, _)| format!("{path}: no opening comment")).collect::<Vec<_>>())
+}
+
+#[test]
 fn a_page_that_an_error_names_exists() -> Result<()> {
     let prefix = "docs/operating/";
     let mut breaches = Vec::new();

@@ -157,7 +157,11 @@ async fn others_see_how_far_a_copy_and_an_index_have_come() -> Result<()> {
     ensure!(lines(&watcher, copies).await?.is_empty());
 
     // A key that takes its time.
-    watcher.batch_execute("CREATE FUNCTION slow(a int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1000); RETURN a; END'").await?;
+    watcher
+        .batch_execute(
+            "CREATE FUNCTION slow(a int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1000); RETURN a; END'",
+        )
+        .await?;
     let indexes = "SELECT concat_ws(' ', relid::regclass, command, tuples_done, tuples_total) FROM pg_stat_progress_create_index";
     client.write(&query("CREATE UNIQUE INDEX ON t (slow(a))")).await?;
     answers(&watcher, indexes, &["t CREATE INDEX 3 3"]).await?;

@@ -43,7 +43,8 @@ async fn a_plan_reads_as_one_of_postgresql() -> Result<()> {
     let fill = "CREATE TABLE shop (id int PRIMARY KEY, city text); CREATE TABLE sale (shop int, day date, amount int);
         INSERT INTO shop VALUES (1, 'a'), (2, 'b'); INSERT INTO sale SELECT i % 3, '2026-01-02', i FROM generate_series(1, 20000) AS s(i)";
     client.batch_execute(fill).await?;
-    let query = "SELECT city, sum(amount) AS sold FROM sale JOIN shop ON id = shop WHERE day > '2026-01-01' GROUP BY 1 ORDER BY city DESC LIMIT 1";
+    let query =
+        "SELECT city, sum(amount) AS sold FROM sale JOIN shop ON id = shop WHERE day > '2026-01-01' GROUP BY 1 ORDER BY city DESC LIMIT 1";
     let shown = lines(&client, &format!("EXPLAIN (COSTS off) {query}")).await?.join("\n");
     let expected = "\
 Limit

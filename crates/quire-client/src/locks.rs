@@ -94,7 +94,8 @@ impl Drop for Pending {
     fn drop(&mut self) {
         if !self.is_answered {
             // without a stream there is nothing to give up
-            let _gone = self.requests.send(v1::LockRequest { id: self.id, action: v1::LockAction::GiveUp.into(), locks: vec![], pid: self.pid });
+            let _gone =
+                self.requests.send(v1::LockRequest { id: self.id, action: v1::LockAction::GiveUp.into(), locks: vec![], pid: self.pid });
         }
     }
 }

@@ -10,8 +10,8 @@ use datafusion_common::cast::as_boolean_array;
 use datafusion_physical_expr_common::physical_expr::is_volatile;
 use quire_segment::unpack;
 
-use crate::tabulate::Tabulated;
 use crate::dictionary_filter::Verdicts;
+use crate::tabulate::Tabulated;
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
 
 /// Below this share of rows left, the next predicate is evaluated on the survivors only.

@@ -21,28 +21,28 @@ use parking_lot::Mutex;
 use quire_segment::unpack;
 use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentId, SegmentMeta};
 
+use crate::dictionary_filter::Verdicts;
 use crate::key_ranges::Taken;
 use crate::mask::{Tally, select};
 use crate::morsel::{Morsel, Part, implicit_first, may_have_deletes};
 use crate::prune::{of_bounds, surviving_row_groups};
 use crate::seek::Seek;
 use crate::spec::is_dynamic;
-use crate::dictionary_filter::Verdicts;
 use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpec, Tier};
 
-mod prefetch;
 mod by_index;
 mod documents;
 mod first_rows;
 mod member_bounds;
-mod unordered_rows;
+mod prefetch;
 #[cfg(test)]
 mod tests;
+mod unordered_rows;
 
-use prefetch::Ahead;
 use documents::ByParts;
 pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
+use prefetch::Ahead;
 use unordered_rows::Strays;
 
 /// Strays that a stream keeps when a range ends, at most, to give them with the next one's rows.

@@ -11,8 +11,8 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::SqlType;
 
 use super::arrays::{Made, gathered, item_bytes, item_of, list_as, result_item, same, values_as, whole};
-use super::overloads::{Function, Gives, Kind, variadic};
 use super::native::{Call, is_text, shown_type, sql_error};
+use super::overloads::{Function, Gives, Kind, variadic};
 use crate::SqlError;
 use crate::values::{Dimension, Shape};
 

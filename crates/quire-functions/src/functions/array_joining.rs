@@ -6,8 +6,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::arrays::{Made, gathered, item_then_list, list_as, list_then_item, listed, result_item, two_lists, values_as, whole};
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::{Call, sql_error};
+use super::overloads::{Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape};
 

@@ -12,8 +12,8 @@ use quire_types::{FIELD_SQL_TYPE, SqlType};
 use super::arrays::{
     Made, arrays_of, gathered, item_bytes, item_of, list_as, list_of, listed, meet, requested_items, result_item, same, values_as,
 };
-use super::overloads::{Function, Gives, Kind, form, variadic};
 use super::native::{Call, is_text, plain, shown_type, sql_error};
+use super::overloads::{Function, Gives, Kind, form, variadic};
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape, too_many_dimensions};
 

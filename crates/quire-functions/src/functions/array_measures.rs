@@ -9,8 +9,8 @@ use datafusion::logical_expr::ScalarUDF;
 
 use super::arrays::arrays_of;
 use super::column_builders::int4s;
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, form};
 use crate::values::{Dimension, Shape};
 
 use Kind::{Bool, Int4};

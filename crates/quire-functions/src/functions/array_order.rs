@@ -10,8 +10,8 @@ use datafusion::logical_expr::ScalarUDF;
 
 use super::arrays::lists_alike;
 use super::column_builders::int4s;
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, form};
 use crate::values::Shape;
 
 /// `quire_array_order(a, b)`: -1, 0 or 1.

@@ -16,8 +16,8 @@ use super::canonical::canonical_array;
 use super::column_builders::{bools, int4s};
 use super::constant_sets::with_constant;
 use super::enums::{lists_of_places, places_of};
-use super::overloads::{Form, Function, Gives, Kind, form};
 use super::native::{Call, is_text, no_function_of, shown_type, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape};
 

@@ -6,9 +6,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 
 use super::arrays::arrays_of;
-use super::overloads::{Function, Gives, Kind, each2, form};
 use super::json::list_of_texts;
 use super::native::{Call, no_function_of};
+use super::overloads::{Function, Gives, Kind, each2, form};
 use super::result_limits::joined;
 use super::text::outputs;
 

@@ -12,8 +12,8 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Grou
 use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s, int8s};
-use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use super::native::{Call, no_function, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use crate::SqlError;
 
 use Kind::{Bits, Int4, Int8, Varbits};

@@ -10,8 +10,8 @@ use quire_types::SqlType;
 
 use super::bits;
 use super::column_builders::{Row, int4s};
-use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::result_limits::VALUE_BYTES_MAX;
 use crate::{SqlError, values};
 

@@ -13,8 +13,8 @@ use quire_types::SqlType;
 use regex::{NoExpand, Regex, RegexBuilder};
 
 use super::arrays::arrays_of;
-use super::overloads::{Function, Gives, Kind, each3, form};
 use super::native::{Call, plain};
+use super::overloads::{Function, Gives, Kind, each3, form};
 use crate::SqlError;
 use crate::values::without_case;
 

@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use quire_types::{Catalog, SqlType, TIMETZ_BYTES, UserTypes};
 
 use super::calendar::{DAY, SECOND, to_local};
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::sql_error;
+use super::overloads::{Function, Gives, Kind, form};
 use super::result_limits::Memory;
 use super::session_config::in_configuration;
 use crate::values::timetz::ZonedTime;

@@ -12,8 +12,8 @@ use super::calendar::{
 use super::column_builders::{Row, bools, dates, intervals, times, timestamps, timestamptzs};
 use super::date_arithmetic;
 use super::extract::age;
-use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::zoned_times;
 use crate::SqlError;
 use crate::values::seconds::{rounded_moment, rounded_span, rounded_time};

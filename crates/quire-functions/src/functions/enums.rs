@@ -15,8 +15,8 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Expr
 use quire_types::{SqlType, TypeId};
 
 use super::column_builders::int4s;
-use super::overloads::{Function, Gives, Kind, form, variadic};
 use super::native::{Call, sql_error};
+use super::overloads::{Function, Gives, Kind, form, variadic};
 use crate::SqlError;
 use crate::values::Home;
 

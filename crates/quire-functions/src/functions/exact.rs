@@ -8,8 +8,8 @@ use quire_types::SqlType;
 
 use super::cast::cast_scalar;
 use super::column_builders::{Row, int4s, wanted};
-use super::overloads::{Form, Function, Gives, Kind, each1, each2, form};
 use super::native::{Call, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 use crate::values::exact::{Cut, Exact as Number, from_numbers, key};
 use crate::values::{Home, cast_to};

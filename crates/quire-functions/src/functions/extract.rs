@@ -11,8 +11,8 @@ use super::calendar::{
     unit_not_supported,
 };
 use super::column_builders::{Row, float8s, intervals, numerics, timestamps, timestamptzs};
-use super::overloads::{Function, Gives, Kind, constant_text, each2, each3, form, numeric_field, result_scale};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, constant_text, each2, each3, form, numeric_field, result_scale};
 use super::zoned_times::zoned;
 use crate::SqlError;
 use crate::values::exact::Exact as Number;

@@ -8,8 +8,8 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_types::SqlType;
 
 use super::column_builders::{Row, bools, float8s, int4s};
-use super::overloads::{Form, Function, Gives, Kind, form};
 use super::native::Call;
+use super::overloads::{Form, Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::geometry::{CORNERS, Circle, Line, Path, Point, Polygon, Rectangle, Segment, Shape, is_as_large, is_no_larger, is_smaller};
 

@@ -8,10 +8,10 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use super::column_builders::{Row, bools, wanted};
-use super::overloads::{Form, Function, Gives, Kind, each1, each2, form};
 use super::json::texts_of;
 use super::json_parts::each_path;
 use super::native::{Call, plain, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, form};
 use crate::values::hstore::{Pair, as_json, ordered, pairs, sort_key, write};
 use crate::values::{Arrays, Dimension, Shape};
 use crate::{SqlError, json};

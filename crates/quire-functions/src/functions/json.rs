@@ -10,8 +10,8 @@ use quire_types::{SqlType, is_range};
 
 use super::arrays::{arrays_of, whole as whole_array};
 use super::column_builders::Row;
-use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::native::{Call, sql_error};
+use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::rows::NAMED;
 use super::text::outputs;
 use crate::json::{canonical, items, kind, members, plain, quoted, sort_key};

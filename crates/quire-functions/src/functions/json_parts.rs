@@ -12,8 +12,8 @@ use quire_types::SqlType;
 
 use super::arrays::arrays_of;
 use super::column_builders::{Row, int4s};
-use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use crate::json::{self, Key, at_path, items, kind, member, members, nth};
 use crate::{SqlError, values};
 

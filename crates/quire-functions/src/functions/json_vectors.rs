@@ -6,8 +6,8 @@ use arrow::array::{Array as _, ArrayRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, form};
 use super::text_search::configured;
 use crate::{SqlError, json};
 

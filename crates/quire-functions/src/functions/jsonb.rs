@@ -10,9 +10,9 @@ use quire_types::SqlType;
 
 use super::column_builders::{Row, bools};
 use super::enums::enum_value;
-use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::json_parts::{Paths, each_path};
 use super::native::{Call, plain};
+use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use crate::SqlError;
 use crate::json::{self, Change, Key, contains, items, kind, member};
 

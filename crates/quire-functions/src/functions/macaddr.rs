@@ -7,8 +7,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::{Row, wanted};
-use super::overloads::{Form, Function, Gives, Kind, form};
 use super::native::{Call, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, form};
 
 use Kind::{Macaddr, Macaddr8};
 

@@ -10,8 +10,8 @@ use quire_types::SqlType;
 
 use super::column_builders::{Row, float4s, float8s, int2s, int4s, int8s, numerics};
 use super::exact::{self, is_exact};
-use super::overloads::{Function, Gives, Kind, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic};
 use super::native::{Call, plain};
+use super::overloads::{Function, Gives, Kind, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic};
 use super::{array_search, bits, macaddr, network};
 use crate::SqlError;
 use crate::values::exact::{Cut, Exact as Number};

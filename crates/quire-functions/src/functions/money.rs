@@ -9,8 +9,8 @@ use datafusion::logical_expr::{Accumulator, ScalarUDF};
 use quire_types::MONEY_BYTES;
 
 use super::column_builders::{Row, float8s, wanted};
-use super::overloads::{Function, Gives, Kind, each2, form};
 use super::native::{Call, sql_error};
+use super::overloads::{Function, Gives, Kind, each2, form};
 use crate::SqlError;
 use crate::values::money::{amounts, of_bytes, out_of_range, to_bytes};
 

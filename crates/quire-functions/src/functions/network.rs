@@ -8,8 +8,8 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_types::{CIDR_BYTES, INET_BYTES};
 
 use super::column_builders::{Row, bools, int4s, int8s, wanted};
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::{Call, sql_error};
+use super::overloads::{Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::values::{Address, write_address, write_host};
 

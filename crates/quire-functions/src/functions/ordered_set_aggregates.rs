@@ -8,8 +8,8 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 
 use super::arrays::{arrays_of, values_as};
 use super::column_builders::float8s;
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::{Call, plain, sql_error};
+use super::overloads::{Function, Gives, Kind, form};
 use crate::SqlError;
 
 use Kind::{Array as AnyArray, Float8};

@@ -4,8 +4,8 @@ use arrow::array::{Array as _, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::values::is_blank;
 

@@ -14,9 +14,9 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column, IsNotNullExpr, 
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_types::Comparison;
 
-use super::overloads::{Function, Gives, Kind, form};
 use super::jsonb::key_function;
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::json::{self, Head, Key, Node, Path, Step, kind, member};
 

@@ -4,8 +4,8 @@ use arrow::array::ArrayRef;
 use datafusion::common::Result as Planned;
 use datafusion::logical_expr::ScalarUDF;
 
-use super::overloads::{Form, Function, Gives, Kind, each2, form};
 use super::native::Call;
+use super::overloads::{Form, Function, Gives, Kind, each2, form};
 use crate::SqlError;
 
 /// The functions that do so for patterns which are no constants. Their second argument is the escape character, or nothing.

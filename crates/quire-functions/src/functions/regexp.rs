@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::column_builders::{Row, bools, int4s, wanted};
-use super::overloads::{Form, Function, Gives, Kind, form};
 use super::native::{Call, plain, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, form};
 use super::patterns::similar_substring;
 use super::result_limits::Growing;
 use crate::SqlError;

@@ -8,8 +8,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::Row;
-use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use super::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, joined, requested};
 use crate::SqlError;
 

@@ -17,8 +17,8 @@ use quire_types::{FIELD_SQL_TYPE, SqlType};
 
 use super::arrays::arrays_of;
 use super::cast::is_noted;
-use super::overloads::{Function, Gives, Kind, variadic};
 use super::native::{Call, plain, shown_type, sql_error};
+use super::overloads::{Function, Gives, Kind, variadic};
 use super::{cast, hstore, json_parts};
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape};

@@ -29,7 +29,10 @@ pub fn has_terms(ty: SqlType) -> bool {
     use SqlType::{Bytea, Date, Enum, Int2, Int4, Int8, Numeric, Text, Timestamp, Timestamptz, Uuid, Varchar};
     match ty.element() {
         Some(item) => {
-            matches!(item, Int2 | Int4 | Int8 | Numeric { .. } | Text | Varchar(_) | Bytea | Date | Timestamp | Timestamptz | Uuid | Enum(_))
+            matches!(
+                item,
+                Int2 | Int4 | Int8 | Numeric { .. } | Text | Varchar(_) | Bytea | Date | Timestamp | Timestamptz | Uuid | Enum(_)
+            )
         }
         None => ty == SqlType::Jsonb,
     }

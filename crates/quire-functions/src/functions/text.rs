@@ -7,8 +7,8 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s};
-use super::overloads::{Function, Gives, Kind, each1, form, variadic};
 use super::native::{Call, sql_error};
+use super::overloads::{Function, Gives, Kind, each1, form, variadic};
 use super::regexp::{substring_by_pattern, substring_by_similar};
 use super::result_limits::{self, Growing, Room};
 use super::{bits, geometry, text_search};

@@ -9,9 +9,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use super::column_builders::{Row, bools, int4s, wanted};
-use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use super::json_parts::{Paths, each_path};
 use super::native::{Call, plain, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use crate::text_search::{
     Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, matches, rank, rank_by_covers, weight,
 };

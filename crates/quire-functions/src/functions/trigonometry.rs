@@ -10,8 +10,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
 use super::column_builders::{Row, float8s};
-use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 
 use Kind::Float8;

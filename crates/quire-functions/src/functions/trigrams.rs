@@ -9,8 +9,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 
 use super::column_builders::{Row, bools, wanted};
-use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use super::native::{Call, plain, sql_error};
+use super::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
 
 /// The operator `%`.

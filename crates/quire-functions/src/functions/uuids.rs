@@ -7,8 +7,8 @@ use md5::{Digest, Md5};
 use sha1::Sha1;
 use uuid::{Builder, Bytes, Uuid};
 
-use super::overloads::{Function, Gives, Kind, each2, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, each2, form};
 use crate::SqlError;
 
 /// From the first day of the Gregorian calendar to 1970, in steps of 100 ns.

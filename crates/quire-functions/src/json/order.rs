@@ -102,7 +102,9 @@ pub(crate) fn with_fewest_digits(value: &str) -> String {
         _ if !value.contains('.') => value.to_string(),
         Kind::Number => value.trim_end_matches('0').trim_end_matches('.').to_string(),
         Kind::Array => format!("[{}]", joined(items(value).map(with_fewest_digits).collect())),
-        Kind::Object => format!("{{{}}}", joined(members(value).map(|(key, value)| format!("{key}: {}", with_fewest_digits(value))).collect())),
+        Kind::Object => {
+            format!("{{{}}}", joined(members(value).map(|(key, value)| format!("{key}: {}", with_fewest_digits(value))).collect()))
+        }
         _ => value.to_string(),
     }
 }

@@ -1,8 +1,8 @@
 //! Reading the text form of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={1,2}`.
 
 use super::ValueError;
-use super::array_shape::{DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
 use super::array_output::{is_blank, trimmed};
+use super::array_shape::{DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
 
 /// The items of an array in text, those of all dimensions.
 pub fn array_items(text: &str) -> Result<Vec<Option<String>>, ValueError> {

@@ -9,8 +9,8 @@ use arrow::compute::cast;
 use arrow::datatypes::Field;
 use quire_types::SqlType;
 
-use super::array_shape::{Arrays, DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
 use super::array_output::delimiter;
+use super::array_shape::{Arrays, DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
 use super::{ColumnBuilder, Home, ValueError, oid_of, read_array, sql_type_of_oid, write_binary};
 
 /// A column of arrays under construction.

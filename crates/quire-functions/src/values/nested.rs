@@ -8,8 +8,8 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, TimeUnit, TimestampMicrosecondType};
 use quire_types::{SqlType, is_range};
 
-use super::array_shape::Shape;
 use super::array_output::{delimiter, write_dimensions, write_item};
+use super::array_shape::Shape;
 use super::records::{parts, structs, write_part};
 use super::{Arrays, Home, Style, ValueError, in_zone, write_styled};
 

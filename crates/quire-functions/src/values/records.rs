@@ -13,8 +13,8 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Fields};
 use quire_types::{AttributeDef, ColumnDef, ColumnId, SqlType, TypeId};
 
-use super::cast::{can_cast, cast_to};
 use super::array_output::{is_blank, trimmed};
+use super::cast::{can_cast, cast_to};
 use super::{ColumnBuilder, Home, ValueError, binary, coerce, oid_of, parse_binary, parse_text, sql_type_of_oid, write_binary, write_text};
 
 /// On a part's field: the domain that it is of.

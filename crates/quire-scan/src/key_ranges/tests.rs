@@ -165,7 +165,7 @@ impl Segments {
             limit: None,
             tabulated: true,
             ordered: None,
-first: None,
+            first: None,
         }
     }
 

@@ -219,7 +219,7 @@ impl Rows {
             limit: None,
             tabulated,
             ordered: None,
-first: None,
+            first: None,
         };
         let counters = Arc::new(ScanCounters::default());
         let scan = Scan::new(spec, filters, Arc::new(source), counters.clone()).unwrap();
@@ -418,7 +418,7 @@ async fn asked_for(filters: Vec<Arc<dyn PhysicalExpr>>, limit: Option<usize>, fa
         limit,
         tabulated: false,
         ordered: None,
-first: None,
+        first: None,
     };
     let scan = Scan::new(spec, filters, source.clone(), Arc::default()).unwrap();
     let mut stream = (!matches!(reading, Reading::Unread)).then(|| Box::pin(scan.partition()));

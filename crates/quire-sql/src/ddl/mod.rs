@@ -2,6 +2,7 @@
 
 pub(crate) mod absent_objects;
 pub(crate) mod alter_table;
+pub(crate) mod alter_table_extras;
 pub(crate) mod altered_children;
 pub(crate) mod altered_definition;
 pub(crate) mod altered_foreign_keys;
@@ -16,7 +17,6 @@ pub(crate) mod drops;
 pub(crate) mod extensions;
 mod function_dependents;
 pub(crate) mod functions;
-pub(crate) mod alter_table_extras;
 pub(crate) mod grants;
 pub(crate) mod index_forms;
 mod index_options;

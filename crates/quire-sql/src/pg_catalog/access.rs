@@ -15,8 +15,8 @@ use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::reg_casts::RegType;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{database_of_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 

@@ -13,8 +13,8 @@ use quire_types::{Catalog, CommentTarget, DEFAULT_SCHEMA};
 
 use crate::SqlError;
 use crate::pg_catalog::rows::{Row, count, oid, text};
-use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{argument, text_of, wrong_argument};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{extensions, udf};
 use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, domain_check_oid, index_oid};
 use crate::postgres::{fixed_rows, relations};

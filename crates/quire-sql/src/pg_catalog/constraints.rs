@@ -99,7 +99,8 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Row> {
 
 /// The operators by which a foreign key compares: the referenced columns with its own, and either with themselves.
 fn equalities(own: (&TableDef, &[ColumnId]), referenced: (&TableDef, &[ColumnId])) -> Row {
-    let types = |(table, columns): (&TableDef, &[ColumnId])| columns.iter().filter_map(|id| Some(table.column(*id)?.ty)).collect::<Vec<_>>();
+    let types =
+        |(table, columns): (&TableDef, &[ColumnId])| columns.iter().filter_map(|id| Some(table.column(*id)?.ty)).collect::<Vec<_>>();
     let pairs: Vec<_> = types(referenced).into_iter().zip(types(own)).collect();
     // Where there is none between the two types, its own values are cast to the referenced one.
     let pairs = pairs.iter().map(|&(key, own)| (key, if operator_between("=", key, own).is_some() { own } else { key }));

@@ -29,7 +29,9 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
                 lists(args, StringBuilder::new(), |item| Ok(rights(cell, item)?.into_iter().map(|right| Some(right.name)).collect()))
             }),
             ("quire_acl_is_grantable", list(DataType::Boolean), |cell, args, _| {
-                lists(args, BooleanBuilder::new(), |item| Ok(rights(cell, item)?.into_iter().map(|right| Some(right.is_grantable)).collect()))
+                lists(args, BooleanBuilder::new(), |item| {
+                    Ok(rights(cell, item)?.into_iter().map(|right| Some(right.is_grantable)).collect())
+                })
             }),
             ("quire_option_name", list(DataType::Utf8), |_, args, _| {
                 lists(args, StringBuilder::new(), |option| Ok(vec![option.split('=').next().map(String::from)]))
@@ -73,7 +75,8 @@ fn rights(cell: &ScopeCell, item: &str) -> Result<Vec<Right>, SqlError> {
     let (letters, by) = before(rest, '/').ok_or_else(malformed)?;
     let catalog = cell.catalog();
     let role = |name: &str| {
-        let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).map_or(name.to_string(), |name| name.replace("\"\"", "\""));
+        let name =
+            name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).map_or(name.to_string(), |name| name.replace("\"\"", "\""));
         let id = if name.is_empty() { Some(PUBLIC) } else { super::access::role_of_name(&catalog.access, &name) };
         id.map(|id| i64::from(id.0)).ok_or_else(|| SqlError::new("42704", format!("role \"{name}\" does not exist")))
     };

@@ -17,8 +17,8 @@ use crate::names::function_calls::shown_name;
 use crate::names::materialized_views::query_of;
 use crate::names::user_types;
 use crate::pg_catalog::function_oids::function_by_oid;
-use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{Body, argument, flag, list_of, oids, ordinals, register_all, repeat, text_of, truths, wrong_argument};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{
     comments, constraints, deparse, indexes, partitions, policies, procs, routines, sizes, triggers, types, updatable, viewdef,
 };

@@ -45,8 +45,10 @@ fn row(ListedLock { lock, pid, is_granted }: &ListedLock) -> Row {
 fn blocking(locks: &[ListedLock], pid: i32) -> Vec<Option<i32>> {
     let Some(place) = locks.iter().position(|listed| listed.pid == pid && !listed.is_granted) else { return vec![] };
     let wanted = locks[place].lock;
-    let excludes = |other: AdvisoryLock| AdvisoryLock { is_shared: wanted.is_shared, ..other } == wanted && !(other.is_shared && wanted.is_shared);
-    let mut pids: Vec<_> = locks[..place].iter().filter(|other| other.pid != pid && excludes(other.lock)).map(|other| Some(other.pid)).collect();
+    let excludes =
+        |other: AdvisoryLock| AdvisoryLock { is_shared: wanted.is_shared, ..other } == wanted && !(other.is_shared && wanted.is_shared);
+    let mut pids: Vec<_> =
+        locks[..place].iter().filter(|other| other.pid != pid && excludes(other.lock)).map(|other| Some(other.pid)).collect();
     pids.dedup();
     pids
 }

@@ -19,15 +19,14 @@ mod functions;
 mod holds;
 pub(crate) mod indexes;
 mod information;
-mod row_cache;
 mod locks;
 mod partitions;
 mod policies;
 mod procs;
 mod ranges;
 mod routines;
+mod row_cache;
 mod rows;
-mod visible_catalog;
 pub(crate) mod sequence_functions;
 mod sequences;
 mod server;
@@ -43,6 +42,7 @@ mod updatable;
 mod usage;
 pub(crate) mod values;
 mod viewdef;
+mod visible_catalog;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -211,8 +211,12 @@ impl SystemSchema {
             "pg_stat_statements" => statements::rows(&self.cell),
             "pg_prepared_statements" => server::prepared_statements(&self.cell),
             "pg_cursors" => server::cursors(&self.cell),
-            "pg_stat_all_tables" | "pg_stat_user_tables" | "pg_statio_all_tables" | "pg_statio_user_tables" => usage::tables(seen, &self.cell),
-            "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => usage::indexes(seen.catalog, &self.cell),
+            "pg_stat_all_tables" | "pg_stat_user_tables" | "pg_statio_all_tables" | "pg_statio_user_tables" => {
+                usage::tables(seen, &self.cell)
+            }
+            "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => {
+                usage::indexes(seen.catalog, &self.cell)
+            }
             "pg_stat_database" => usage::databases(seen.catalog, &self.cell),
             "pg_stat_progress_copy" => server::progress(&self.cell, true),
             "pg_stat_progress_create_index" => server::progress(&self.cell, false),

@@ -12,8 +12,8 @@ use quire_types::{Catalog, Need, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, R
 use crate::SqlError;
 use crate::names::planner_schema::letter;
 use crate::pg_catalog::rows::{Row, oid, oids, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{argument, wrong_argument};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{deparse, udf};
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;

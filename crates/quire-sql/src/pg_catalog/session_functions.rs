@@ -18,7 +18,7 @@ use crate::pg_catalog::function_oids::function_oid;
 use crate::pg_catalog::udf::{
     Body, OfSession, argument, by_name, describe, flag, nothing, register_all, register_function, repeat, text_of, truths,
 };
-use crate::pg_catalog::{visible_catalog, types};
+use crate::pg_catalog::{types, visible_catalog};
 use crate::postgres::builtin_types::{self, row_type_name};
 use crate::syntax::ast;
 use crate::syntax::routine_parser::routine_named;

@@ -10,8 +10,8 @@ use quire_types::{Catalog, TableDef};
 
 use crate::SqlError;
 use crate::pg_catalog::rows::{Row, count, int, oid, text};
-use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::udf::{nothing, register_function};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{database_oid, index_oid, schema_name};
 use crate::syntax::catalog_queries::CATALOG_VERSION;
 use crate::table::usage::TableUsage;
@@ -61,7 +61,15 @@ pub(super) fn tables(seen: &Seen<'_>, cell: &ScopeCell) -> Vec<Row> {
             ("heap_blks_read", figure(usage.pages_read)),
             ("heap_blks_hit", figure(usage.pages_hit)),
         ]));
-        let never = ["n_tup_hot_upd", "n_mod_since_analyze", "n_ins_since_vacuum", "vacuum_count", "autovacuum_count", "analyze_count", "autoanalyze_count"];
+        let never = [
+            "n_tup_hot_upd",
+            "n_mod_since_analyze",
+            "n_ins_since_vacuum",
+            "vacuum_count",
+            "autovacuum_count",
+            "analyze_count",
+            "autoanalyze_count",
+        ];
         never.into_iter().for_each(|column| row.insert(column, figure(0)));
         if table.indexes().next().is_some() {
             let scans = usage.by_index.iter().map(|(_, scans)| scans.count).sum();
@@ -103,7 +111,8 @@ pub(super) fn databases(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
     let mut rows = vec![];
     for database in catalog.databases.values() {
         let open = sessions.iter().filter(|session| session.database == database.name).count();
-        let mut row = Row::from([("datid", oid(database_oid(database.id))), ("datname", text(&database.name)), ("numbackends", count(open))]);
+        let mut row =
+            Row::from([("datid", oid(database_oid(database.id))), ("datname", text(&database.name)), ("numbackends", count(open))]);
         if database.id == catalog.database {
             row.extend(Row::from([
                 ("blks_read", sum(|usage| usage.pages_read)),

@@ -45,11 +45,11 @@ use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::execution::task_context::task_context;
+use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of};
 use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
-use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::{
-    infinite_parts, interval_keys, row_in_lists, not_decorrelated, time_zone_casts, type_coercion, untyped_literals, volatile_values,
+    infinite_parts, interval_keys, not_decorrelated, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
 };
 
 /// The column that has the rows of LATERAL while they are a list.

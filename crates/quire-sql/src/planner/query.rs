@@ -35,7 +35,7 @@ use crate::planner::functional_dependencies::TrueRelations;
 use crate::planner::index_forms;
 use crate::planner::per_row_subqueries::{State, reads_only_catalogs};
 use crate::planner::wire_type::wire_type;
-use crate::planner::{row_versions, display_scale, system_columns, wide_lists};
+use crate::planner::{display_scale, row_versions, system_columns, wide_lists};
 use crate::postgres::builtin_types::row_type_name;
 use crate::syntax::column_names::{name_columns, shown};
 use crate::syntax::planner_form;

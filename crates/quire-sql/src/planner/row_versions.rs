@@ -20,7 +20,8 @@ const COLUMNS: [(&str, &str); 2] = [("xmin", WRITTEN_BY), ("xmax", DELETED_BY)];
 /// Puts calls in their places. Unlike in PostgreSQL a table may have columns of these names: where the statement reads or makes one, it is meant.
 pub(crate) fn rewrite(statement: &mut Statement, catalog: impl Fn() -> Arc<Catalog>) {
     for (column, function) in COLUMNS {
-        let is_named = visit_expressions(statement, |expr| if names(expr, column) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+        let is_named =
+            visit_expressions(statement, |expr| if names(expr, column) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
         if is_named.is_continue() || statement.visit(&mut Defined { column, catalog: &catalog() }).is_break() {
             continue;
         }
@@ -29,7 +30,8 @@ pub(crate) fn rewrite(statement: &mut Statement, catalog: impl Fn() -> Arc<Catal
                 let mut parts = if let Expr::CompoundIdentifier(parts) = expr { parts.clone() } else { vec![] };
                 parts.pop();
                 let place = Ident::new(ROW_PLACE);
-                let place = if parts.is_empty() { Expr::Identifier(place) } else { Expr::CompoundIdentifier([parts, vec![place]].concat()) };
+                let place =
+                    if parts.is_empty() { Expr::Identifier(place) } else { Expr::CompoundIdentifier([parts, vec![place]].concat()) };
                 *expr = call(function, vec![place]);
             }
             ControlFlow::Continue(())
@@ -62,7 +64,8 @@ impl Defined<'_> {
         let mut views = self.catalog.views.values().filter(|view| view.name == relation);
         tables.any(|table| table.column_index(self.column).is_some())
             || views.any(|view| view.columns.iter().any(|(name, _)| name == self.column))
-            || crate::postgres::relations::find("pg_catalog", relation).is_some_and(|own| own.columns.iter().any(|own| own.name == self.column))
+            || crate::postgres::relations::find("pg_catalog", relation)
+                .is_some_and(|own| own.columns.iter().any(|own| own.name == self.column))
     }
 }
 

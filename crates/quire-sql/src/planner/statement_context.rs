@@ -193,7 +193,8 @@ impl StatementContext {
         let planned = query::plan(&self.context, Statement::Query(queries::first_row(query))).await?;
         let (plan, mut rows) = query::start(&self.context, &planned).await?;
         // To look for a row that is in the way is all the work that an index takes.
-        if let Some(progress) = self.cell.own_session().and_then(|session| session.progress()).filter(|progress| progress.rows_expected > 0) {
+        if let Some(progress) = self.cell.own_session().and_then(|session| session.progress()).filter(|progress| progress.rows_expected > 0)
+        {
             progress.follow(plan);
         }
         while let Some(batch) = rows.next().await {

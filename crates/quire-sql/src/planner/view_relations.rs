@@ -16,8 +16,8 @@ use crate::SqlError;
 use crate::names::planner_schema::Within;
 use crate::names::updatable_views::role_within;
 use crate::names::view_references::as_read;
-use crate::planner::row_security::column_of;
 use crate::planner::inherited_rows::Beside;
+use crate::planner::row_security::column_of;
 use crate::transaction::scope::ScopeCell;
 
 /// A policy's own table there, with all of its rows.

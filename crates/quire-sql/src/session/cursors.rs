@@ -64,9 +64,11 @@ impl Session {
         let is_held = declare.hold == Some(true);
         let is_scrollable = declare.scroll == Some(true);
         let (locks_rows, is_binary) = (place.is_some(), declare.binary == Some(true));
-        let listed = ListedCursor { text: self.source.clone(), is_holdable: is_held, is_scrollable, is_binary, place, made: open_sessions::now() };
+        let listed =
+            ListedCursor { text: self.source.clone(), is_holdable: is_held, is_scrollable, is_binary, place, made: open_sessions::now() };
         self.statement.cell.listed.lock().cursors.insert(name.clone(), listed);
-        self.cursors.insert(name, Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block });
+        self.cursors
+            .insert(name, Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block });
         Ok(Response::Complete("DECLARE CURSOR".into()))
     }
 

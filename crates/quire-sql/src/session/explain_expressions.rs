@@ -53,7 +53,8 @@ pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
         format!("({} {not}~~{any_case} {})", written(like.expr()), written(like.pattern()))
     } else if let Some(case) = expr.downcast_ref::<CaseExpr>() {
         let value = case.expr().map(|value| format!(" {}", written(value))).unwrap_or_default();
-        let cases: String = case.when_then_expr().iter().map(|(when, then)| format!(" WHEN {} THEN {}", written(when), written(then))).collect();
+        let cases: String =
+            case.when_then_expr().iter().map(|(when, then)| format!(" WHEN {} THEN {}", written(when), written(then))).collect();
         format!("CASE{value}{cases}{} END", case.else_expr().map(|other| format!(" ELSE {}", written(other))).unwrap_or_default())
     } else if expr.is::<IsNullExpr>() {
         format!("({} IS NULL)", operand())
@@ -96,7 +97,13 @@ fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
         (_, [left, right], Some((_, operator))) => format!("({} {operator} {})", written(left), written(right)),
         (CAST, [value, ty, ..], _) => format!("({})::{}", written(value), text(ty).unwrap_or_default()),
         ("quire_any" | "quire_all", [operator, value, array], _) => {
-            format!("({} {} {} ({}))", written(value), text(operator).unwrap_or_default(), name["quire_".len()..].to_uppercase(), written(array))
+            format!(
+                "({} {} {} ({}))",
+                written(value),
+                text(operator).unwrap_or_default(),
+                name["quire_".len()..].to_uppercase(),
+                written(array)
+            )
         }
         // These say how a value is compared, or of what type it is.
         (CANONICAL | AS_JSON | AS_JSONB | "quire_jsonb_key" | "quire_row_key", [value], _) => written(value),
@@ -115,7 +122,11 @@ fn constant(value: &ScalarValue) -> String {
             let mut text = vec![];
             values::write_text(&array, 0, ty, &mut text);
             let text = String::from_utf8_lossy(&text);
-            if value.data_type().is_numeric() { text.into_owned() } else { format!("'{}'::{}", text.replace('\'', "''"), ty.unbounded_name()) }
+            if value.data_type().is_numeric() {
+                text.into_owned()
+            } else {
+                format!("'{}'::{}", text.replace('\'', "''"), ty.unbounded_name())
+            }
         }
         _ => value.to_string(),
     }

@@ -167,4 +167,3 @@ fn xml(node: &Node, depth: usize, out: &mut String) {
         }
     }
 }
-

@@ -158,12 +158,15 @@ fn folded(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     let mut below = node(plan.children()[0], is_limited);
     if let Some(waiting) = plan.downcast_ref::<ScalarSubqueryExec>() {
         let subqueries = waiting.subqueries().iter().zip(1..);
-        let subquery = |(link, number): (&_, u32)| PlanNode { label: Some(format!("InitPlan {number}")), waits_for_all: true, ..of_link(link) };
+        let subquery =
+            |(link, number): (&_, u32)| PlanNode { label: Some(format!("InitPlan {number}")), waits_for_all: true, ..of_link(link) };
         below.below.splice(..0, subqueries.map(subquery));
     }
     match plan.downcast_ref::<FilterExec>().map(|filter| written(filter.predicate())) {
         None => below,
-        Some(filter) if below.details.iter().any(|(name, _)| *name == "Filter") => PlanNode::over("Result", below).with("Filter", Some(filter)),
+        Some(filter) if below.details.iter().any(|(name, _)| *name == "Filter") => {
+            PlanNode::over("Result", below).with("Filter", Some(filter))
+        }
         filter => below.with("Filter", filter),
     }
 }
@@ -189,7 +192,9 @@ fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
         return Some(join);
     }
     match PLAIN.iter().find(|(operator, _)| *operator == plan.name()) {
-        Some(("EmptyExec", kind)) => Some(PlanNode { actual_rows: Some(0), ..PlanNode::new(kind, vec![]) }.with("One-Time Filter", Some("false".into()))),
+        Some(("EmptyExec", kind)) => {
+            Some(PlanNode { actual_rows: Some(0), ..PlanNode::new(kind, vec![]) }.with("One-Time Filter", Some("false".into())))
+        }
         Some(("PlaceholderRowExec", kind)) => Some(PlanNode { actual_rows: Some(1), ..PlanNode::new(kind, vec![]) }),
         Some((_, kind)) => Some(PlanNode::new(kind, below())),
         None if plan.children().len() == 1 || plan.is::<ScalarSubqueryExec>() => None,
@@ -204,7 +209,11 @@ fn scan_node(scan: &ScanExec) -> PlanNode {
             let title = format!("Index Scan using {} on {}", quoted(index), quoted(table));
             PlanNode { title, ..PlanNode::new("Index Scan", vec![]) }.known_by("Index Name", index)
         }
-        None => PlanNode { title: format!("Seq Scan on {}", quoted(table)), rows_passed: scan.rows_left_out(), ..PlanNode::new("Seq Scan", vec![]) },
+        None => PlanNode {
+            title: format!("Seq Scan on {}", quoted(table)),
+            rows_passed: scan.rows_left_out(),
+            ..PlanNode::new("Seq Scan", vec![])
+        },
     };
     // What joins and sorts tell it while the query runs is nothing that the query says.
     let filters = scan.filters().0.iter().filter(|filter| !DynamicFilterTracking::classify(filter).contains_dynamic_filter());

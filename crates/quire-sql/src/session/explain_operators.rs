@@ -113,4 +113,3 @@ fn node(plan: &Arc<dyn ExecutionPlan>, ran: bool, costs: bool) -> Node {
     }
     node
 }
-

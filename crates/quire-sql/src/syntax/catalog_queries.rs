@@ -319,7 +319,13 @@ fn numbered_items(arrays: &[(&Expr, String)], alias: &str, ordinal: &str) -> Opt
 }
 
 /// The columns of such a function of an argument.
-fn side_by_side(columns: &[(&str, &str, &str)], of: &Expr, numbered: bool, alias: &str, named: &dyn Fn(usize, &str) -> String) -> Option<TableFactor> {
+fn side_by_side(
+    columns: &[(&str, &str, &str)],
+    of: &Expr,
+    numbered: bool,
+    alias: &str,
+    named: &dyn Fn(usize, &str) -> String,
+) -> Option<TableFactor> {
     let mut lists: Vec<_> = columns.iter().map(|(column, function, cast)| (*column, format!("{function}({of})"), *cast)).collect();
     if numbered {
         lists.push(("ordinality", format!("quire_ordinals({})", lists.first()?.1), ""));

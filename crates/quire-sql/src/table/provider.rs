@@ -192,7 +192,7 @@ impl QuireTable {
                 limit,
                 tabulated: tabulated(state),
                 ordered: None,
-first: None,
+                first: None,
             };
             let scan = ScanExec::try_new(spec, filters, self.source.clone(), state.config().target_partitions(), expected)?;
             Ok(Arc::new(scan) as Arc<dyn ExecutionPlan>)

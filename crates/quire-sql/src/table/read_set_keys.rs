@@ -104,7 +104,7 @@ impl QuireTable {
             limit: None,
             tabulated: tabulated(state),
             ordered: None,
-first: None,
+            first: None,
         };
         let table = self.source.statistics.of(&spec.table, &spec.schema, &spec.view, &spec.own, || None);
         let expected = Expected { table: Arc::new(table), selectivity: 1.0 };

@@ -2,15 +2,16 @@
 
 pub(crate) mod cursor_places;
 pub(crate) mod databases;
+pub(crate) mod default_privileges;
 pub(crate) mod deferred_checks;
 pub(crate) mod ephemeral_relations;
-pub(crate) mod default_privileges;
 pub(crate) mod identity;
 pub(crate) mod named_statements;
 pub(crate) mod notifications;
 pub(crate) mod old_snapshots;
 pub(crate) mod open_sessions;
 pub(crate) mod pending_write;
+pub(crate) mod progress;
 pub(crate) mod references;
 pub(crate) mod row_events;
 pub(crate) mod row_locks;
@@ -21,4 +22,3 @@ pub(crate) mod state;
 pub(crate) mod statement_shape;
 pub(crate) mod statement_totals;
 pub(crate) mod temporary_tables;
-pub(crate) mod progress;

@@ -55,7 +55,8 @@ impl Progress {
 
     pub(crate) fn add(&self, more: Done) {
         let mut done = self.done.lock();
-        *done = Done { bytes: done.bytes + more.bytes, rows: done.rows + more.rows, rows_excluded: done.rows_excluded + more.rows_excluded };
+        *done =
+            Done { bytes: done.bytes + more.bytes, rows: done.rows + more.rows, rows_excluded: done.rows_excluded + more.rows_excluded };
     }
 
     /// From now on the rows that a query has looked at are those that are done.

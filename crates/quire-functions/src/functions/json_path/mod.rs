@@ -13,8 +13,8 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 
 use self::run::{Fault, Patterns, Run};
 use super::column_builders::{Row, bools};
-use super::overloads::{Function, Gives, Kind, form};
 use super::native::Call;
+use super::overloads::{Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::json::{self, Path, array, kind};
 

@@ -9,8 +9,8 @@ use quire_types::{RangeOver, SqlType, range_bytes};
 use super::{Points, Spans, collected, multirange, over_of, range};
 use crate::SqlError;
 use crate::functions::column_builders::Row;
-use crate::functions::overloads::{Form, Function, Gives, Kind, form, variadic};
 use crate::functions::native::Call;
+use crate::functions::overloads::{Form, Function, Gives, Kind, form, variadic};
 use crate::values::ranges::{Bound, Span, merged, read};
 
 use Kind::{Date, Exact, Int4, Int8, Text, Timestamp, Timestamptz};

@@ -8,8 +8,8 @@ use quire_types::{RangeOver, SqlType};
 use super::{Spans, collected, over_of, same};
 use crate::SqlError;
 use crate::functions::column_builders::bools;
-use crate::functions::overloads::{Function, Gives, Kind, form};
 use crate::functions::native::Call;
+use crate::functions::overloads::{Function, Gives, Kind, form};
 use crate::values::ranges::{Span, are_adjacent, common, contains, difference, ends_no_later, is_left_of, meet, merged, starts_no_earlier};
 
 /// `a @> b`

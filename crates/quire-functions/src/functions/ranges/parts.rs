@@ -11,8 +11,8 @@ use quire_types::{SqlType, range_bytes};
 
 use super::{Spans, collected, given, over_of, range};
 use crate::functions::column_builders::bools;
-use crate::functions::overloads::{Function, Gives, Kind, each1, form};
 use crate::functions::native::{Call, no_function_of, sql_error};
+use crate::functions::overloads::{Function, Gives, Kind, each1, form};
 use crate::values::ColumnBuilder;
 use crate::values::ranges::{Point, Span, column_of, common, hull, merged, read};
 

@@ -114,7 +114,7 @@ fn numbers(source: &Arc<Documents>, above: i32, ids_below: i32) -> Result<Vec<i3
         limit: None,
         tabulated: true,
         ordered: None,
-first: None,
+        first: None,
     };
     let (spec, exprs) = spec.giving_parts(&[number()], source.as_ref()).unwrap().unwrap();
     let scan = Scan::new(spec, filters, source.clone(), Arc::new(ScanCounters::default()))?;
