@@ -92,14 +92,14 @@ tests: checkout rocksdb
 	@$(TIMED) tests scripts/test.sh $(BUILD)
 
 chaos: setup build ## kill, stop, cut off, replace nodes and damage their disks, under load, for QUIRE_CHAOS_SECONDS=600
-	@QUIRE_CHAOS_SECONDS=$${QUIRE_CHAOS_SECONDS:-600} cargo test --release -p quire-tests $(LOCKED) --test chaos -- --nocapture
+	@QUIRE_CHAOS_SECONDS=$${QUIRE_CHAOS_SECONDS:-600} cargo test $(BUILD) --test chaos -- --nocapture
 
 sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 or 1..500; unless set, new ones for SECONDS=60
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
 		cargo test $(BUILD) --lib simulation::no_seed_finds_anything -- --nocapture
 
 upgrade: setup build ## a rolling upgrade under load, from the program FROM=PATH to this one
-	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test --release -p quire-tests $(LOCKED) --test e2e upgrades -- --nocapture
+	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture
 
 random-queries: setup-tests release ## random statements on PostgreSQL and on Quire, SECONDS=100 or COUNT= of each FAMILY (queries, changes, expressions); SEED= repeats, GAPS=1 with known defects
 	@QUIRE_SEED=$(SEED) QUIRE_RANDOM_COUNT=$(COUNT) QUIRE_RANDOM_SECONDS=$(or $(SECONDS),$(if $(COUNT),,100)) QUIRE_RANDOM_GAPS=$(GAPS) \

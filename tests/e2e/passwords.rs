@@ -59,13 +59,22 @@ fn psql(quire: &Quire, role: &str, password: &str, settings: &str) -> Result<Str
     let connection = format!("host=localhost hostaddr={host} port={port} dbname=quire user={role} {settings}");
     let mut psql = Command::new("psql");
     psql.args(["-X", "-w", "-At", "-v", "ON_ERROR_STOP=1", "-d", &connection, "-c", "SELECT current_user", "-c", r"\conninfo"]);
+    psql.args(["-c", "SELECT 'server says', ssl, version, cipher FROM pg_stat_ssl WHERE pid = pg_backend_pid()"]);
     let output = psql.env("PGPASSWORD", password).output().context("cannot run psql (apt-get install postgresql-client)")?;
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     if !output.status.success() {
         return Ok(err.into_owned());
     }
     ensure!(out.starts_with(&format!("{role}\n")), "{out}");
-    Ok(if out.contains("TLSv1") { "TLS" } else { "clear" }.into())
+    let (of_client, of_server) = out.split_once("server says|").context("pg_stat_ssl has the session")?;
+    let is_encrypted = of_client.contains("TLSv1");
+    let says_the_same = match of_server.trim_end().split('|').collect::<Vec<_>>()[..] {
+        ["t", version, cipher] => is_encrypted && of_client.contains(version) && (version != "TLSv1.3" || of_client.contains(cipher)),
+        ["f", "", ""] => !is_encrypted,
+        _ => false,
+    };
+    ensure!(says_the_same, "{out}");
+    Ok(if is_encrypted { "TLS" } else { "clear" }.into())
 }
 
 /// One line for each: role, password, settings, and what psql is told.

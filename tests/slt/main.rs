@@ -196,6 +196,7 @@ files! {
     types_numeric_digits,
     types_numeric_functions,
     types_of_catalogs,
+    types_of_items,
     types_range,
     types_range_defined,
     types_seconds,

@@ -193,7 +193,8 @@ async fn start(
     };
     let database = startup.parameters.get("database").filter(|d| !d.is_empty()).unwrap_or(user);
     // Who listens on [::] sees an IPv4 address within an IPv6 one.
-    let (from, to) = (peer.ip().to_canonical(), wire.local_address()?.to_canonical());
+    let local = wire.local_address()?;
+    let (from, to) = (peer.ip().to_canonical(), local.ip().to_canonical());
     let login = door.engine.login(user).await.map_err(WireError::Protocol)?;
     let caller = Caller { role: user, groups: login.groups(), database, from, to, is_encrypted: encrypted.is_some() };
     door.access.admit(wire, caller, &login, encrypted, starting).await?;
@@ -215,6 +216,8 @@ async fn start(
             .map(|(k, v)| (k.clone(), v.clone()))
             .collect(),
         peer: peer.to_string(),
+        local: Some(local),
+        encryption: encrypted.map(Encrypted::shown),
         keepalive: wire.keepalive,
         backend_pid: pid,
     };

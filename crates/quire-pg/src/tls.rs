@@ -3,13 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use quire_sql::Encryption;
 use ring::digest;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, ServerConnection};
+use tokio_rustls::rustls::{RootCertStore, ServerConfig, ServerConnection, SupportedCipherSuite};
 use x509_certificate::X509Certificate;
 
 use crate::stream::Stream;
@@ -32,6 +33,17 @@ pub(crate) struct Encrypted {
     pub(crate) client: Option<String>,
     /// Whether it said that it speaks PostgreSQL's protocol.
     pub(crate) names_protocol: bool,
+    suite: Option<SupportedCipherSuite>,
+}
+
+impl Encrypted {
+    /// As `pg_stat_ssl` has it.
+    pub(crate) fn shown(&self) -> Encryption {
+        let version = self.suite.and_then(|suite| suite.version().version.as_str()).unwrap_or_default().replace('_', ".");
+        let cipher = self.suite.and_then(|suite| suite.suite().as_str()).unwrap_or_default().replace("TLS13_", "TLS_");
+        let bits = if cipher.contains("AES_128") { 128 } else { 256 };
+        Encryption { version, cipher, bits, client: self.client.clone() }
+    }
 }
 
 impl Tls {
@@ -80,6 +92,7 @@ impl Tls {
             certificate_hash: self.hash.clone(),
             client: client.and_then(|certificate| X509Certificate::from_der(certificate).ok()?.subject_common_name()),
             names_protocol: connection.alpn_protocol() == Some(PROTOCOL),
+            suite: connection.negotiated_cipher_suite(),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Messages in and out of a socket, within bounds.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
 use bytes::{Buf, BytesMut};
 use pgwire::messages::copy::MESSAGE_TYPE_BYTE_COPY_DATA;
@@ -194,8 +194,8 @@ impl Wire {
     }
 
     /// The server's own address on this connection.
-    pub(crate) fn local_address(&self) -> Result<IpAddr, WireError> {
-        Ok(self.stream.socket()?.local_addr()?.ip())
+    pub(crate) fn local_address(&self) -> Result<SocketAddr, WireError> {
+        Ok(self.stream.socket()?.local_addr()?)
     }
 
     /// Whether the client begins with a TLS handshake, without having asked. Nothing is read.

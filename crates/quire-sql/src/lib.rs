@@ -27,7 +27,7 @@ mod session;
 
 pub use base::cancel::CancelHandle;
 pub use base::keepalive::Keepalive;
-pub use base::options::{EngineOptions, Login, SessionOptions};
+pub use base::options::{Encryption, EngineOptions, Login, SessionOptions};
 pub use base::parameters::Parameter;
 pub use base::password;
 pub use base::result::{CopyOut, CopyPart, Notice, OutputColumn, ParamValue, Rows, WireType};

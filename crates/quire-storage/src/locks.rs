@@ -346,7 +346,7 @@ mod tests {
     fn a_pair_is_no_bigint() {
         let mut table = LockTable::default();
         assert_eq!(take(&mut table, 1, 7, Exclusive), Granted);
-        assert_eq!(table.ask(asked(2, 7), Key { key: 7, is_pair: true }, Exclusive, false), Granted);
+        assert_eq!(table.ask(asked(2, 7), Key { database: 0, key: 7, is_pair: true }, Exclusive, false), Granted);
     }
 
     #[test]

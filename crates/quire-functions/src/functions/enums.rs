@@ -1,5 +1,5 @@
 //! Enums in the order of their values, where labels would be in that of the alphabet: `quire_enum_place(value, 'type')`, which is compared and
-//! sorted by, `min` and `max`; and `enum_first`, `enum_last` and `enum_range`.
+//! sorted by, `greatest` and `least`; and `enum_first`, `enum_last` and `enum_range`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,11 +7,10 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, ListArray, StringViewArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue};
+use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Expr, ReturnFieldArgs, ScalarUDF, Signature, Volatility, lit};
+use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF, lit};
 use quire_types::{SqlType, TypeId};
 
 use super::column_builders::int4s;
@@ -113,7 +112,7 @@ fn chosen(call: &Call, greatest: bool) -> Result<ArrayRef> {
 }
 
 /// What is no value of the type: a constant in quotes beside enums, as in a UNION.
-fn none_of(value: &str) -> SqlError {
+pub(super) fn none_of(value: &str) -> SqlError {
     SqlError::new("22P02", format!("invalid input value for enum: \"{value}\""))
 }
 
@@ -158,89 +157,4 @@ fn range(call: &Call) -> Result<ArrayRef> {
         let (first, last) = (place(0, row)?.unwrap_or(0), place(1, row)?.map_or(labels.len(), |last| last + 1));
         Ok(Some(labels.get(first..last).unwrap_or_default().iter().cloned().map(Some).collect()))
     }))
-}
-
-/// `min` or `max` of an enum with these labels.
-pub fn enum_extreme(ty: SqlType, labels: &[String], greatest: bool) -> AggregateUDF {
-    AggregateUDF::from(Extreme { ty, labels: labels.into(), greatest, signature: Signature::any(1, Volatility::Immutable) })
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Extreme {
-    ty: SqlType,
-    labels: Arc<[String]>,
-    greatest: bool,
-    signature: Signature,
-}
-
-impl AggregateUDFImpl for Extreme {
-    fn name(&self) -> &str {
-        if self.greatest { "quire_enum_max" } else { "quire_enum_min" }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(self.ty.arrow())
-    }
-
-    fn return_field(&self, _: &[FieldRef]) -> Result<FieldRef> {
-        Ok(Arc::new(self.ty.field(self.name(), true)))
-    }
-
-    fn state_fields(&self, _: StateFieldsArgs) -> Result<Vec<FieldRef>> {
-        Ok(vec![Arc::new(Field::new("place", DataType::Int32, true))])
-    }
-
-    fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(ExtremePlace { labels: self.labels.clone(), greatest: self.greatest, found: None }))
-    }
-}
-
-#[derive(Debug)]
-struct ExtremePlace {
-    labels: Arc<[String]>,
-    greatest: bool,
-    found: Option<i32>,
-}
-
-impl ExtremePlace {
-    fn take(&mut self, place: i32) {
-        let is_further = |found| if self.greatest { place > found } else { place < found };
-        if self.found.is_none_or(is_further) {
-            self.found = Some(place);
-        }
-    }
-}
-
-impl Accumulator for ExtremePlace {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let values = cast(&values[0], &DataType::Utf8View)?;
-        let labels = self.labels.clone();
-        for value in values.as_string_view().iter().flatten() {
-            let place = labels.iter().position(|label| label == value).ok_or_else(|| sql_error(none_of(value)))?;
-            self.take(place as i32);
-        }
-        Ok(())
-    }
-
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Utf8View(self.found.and_then(|place| self.labels.get(place as usize).cloned())))
-    }
-
-    fn size(&self) -> usize {
-        size_of_val(self)
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![ScalarValue::Int32(self.found)])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let places: &Int32Array = states[0].as_primitive();
-        places.iter().flatten().for_each(|place| self.take(place));
-        Ok(())
-    }
 }

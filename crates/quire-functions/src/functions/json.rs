@@ -54,8 +54,9 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         // What json_agg gathers.
         stable("quire_json_item", vec![form(&[Any], Gives::Is(Json), item)]),
         // What json_agg and json_object_agg make of the values that were gathered.
-        gathered("quire_json_list", &[Array], Json, gathered_list),
-        gathered("quire_jsonb_list", &[Array], Jsonb, gathered_list),
+        gathered("quire_json_list", &[Array], Json, |call| gathered_list(call, false)),
+        gathered("quire_json_distinct", &[Array], Json, |call| gathered_list(call, true)),
+        gathered("quire_jsonb_list", &[Array], Jsonb, |call| gathered_list(call, false)),
         gathered("quire_jsonb_distinct", &[Array], Jsonb, |call| distinct_list(call, false)),
         gathered("quire_jsonb_distinct_desc", &[Array], Jsonb, |call| distinct_list(call, true)),
         gathered("quire_json_object", &[Array, Array], Json, gathered_object),
@@ -331,11 +332,15 @@ fn item(call: &Call) -> Result<ArrayRef> {
     call.texts(column(call, 0)?.into_iter().map(|value| Ok(value.map(lead))))
 }
 
-fn gathered_list(call: &Call) -> Result<ArrayRef> {
+/// With `is_distinct`, each of the values once; they come sorted.
+fn gathered_list(call: &Call, is_distinct: bool) -> Result<ArrayRef> {
     let lists = list_of_texts(&call.arrays[0])?;
     made(
         call,
-        each1(lists, |items| {
+        each1(lists, |mut items| {
+            if is_distinct {
+                items.dedup();
+            }
             let mut out = String::from("[");
             for (at, item) in items.iter().enumerate() {
                 let item = item.as_deref().unwrap_or("null");

@@ -5,6 +5,7 @@ use arrow::compute::{interleave, kernels::cmp::not_distinct};
 use arrow::datatypes::{DataType, Field, Float64Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_types::SqlType;
 
 use super::arrays::{arrays_of, values_as};
 use super::column_builders::float8s;
@@ -23,6 +24,9 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 }
 
 fn item(args: &ReturnFieldArgs) -> Result<Field> {
+    if let Some(ty) = SqlType::of_field(&args.arg_fields[0]).and_then(SqlType::element).filter(|ty| ty.is_noted_in_arrays()) {
+        return Ok(ty.field("", true));
+    }
     match args.arg_fields[0].data_type() {
         DataType::List(item) => plain(item.data_type().clone()),
         other => plain(other.clone()),

@@ -54,6 +54,9 @@ impl ExprPlanner for Subscripts {
             return Err(sql_error(SqlError::new("42804", message)));
         }
         let RawFieldAccessExpr { field_access, expr } = raw;
+        // The planner takes one item of an aggregate's array without making the array, but keeps no more of its type than Arrow's.
+        let is_picked =
+            matches!(expr, Expr::AggregateFunction(_)) && !ty.and_then(SqlType::element).is_some_and(SqlType::is_noted_in_arrays);
         Ok(match (several, field_access) {
             (Some(call), _) if is_jsonb && call.func.name() == SLICES => return Err(no_slices()),
             (Some(call), _) if is_jsonb => PlannerResult::Planned(
@@ -66,8 +69,7 @@ impl ExprPlanner for Subscripts {
                 PlannerResult::Planned(function.call(std::iter::once(expr).chain(call.args).collect()))
             }
             (None, field_access) if is_jsonb => PlannerResult::Planned(jsonb_item(expr, field_access, schema)?),
-            // The planner takes one item of an aggregate's array without making the array.
-            (None, GetFieldAccess::ListIndex { key }) if !(matches!(expr, Expr::AggregateFunction(_)) && is_position(&key)) => {
+            (None, GetFieldAccess::ListIndex { key }) if !(is_picked && is_position(&key)) => {
                 PlannerResult::Planned(item().call(vec![expr, *key]))
             }
             (None, field_access) => PlannerResult::Original(RawFieldAccessExpr { field_access, expr }),

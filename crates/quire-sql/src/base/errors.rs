@@ -257,6 +257,11 @@ const RUNNING: &[(&str, &str, &str)] = &[
     ("windowfunction(windowfunction", "42P20", "window functions are not allowed in WHERE"),
     // Of structs these are the only ones that meet others.
     ("unsupported cast from struct(\"quire:", "42846", "could not convert a range to one of another type"),
+    (
+        "in an aggregate with distinct, order by",
+        "42P10",
+        "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
+    ),
     ("negative count not allowed", "22011", "negative substring length not allowed"),
     ("negative substring length", "22011", "negative substring length not allowed"),
     ("field position must not be zero", "22023", "field position must not be zero"),

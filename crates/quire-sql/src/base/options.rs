@@ -1,5 +1,6 @@
 //! Startup options of the engine and of a session.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -82,6 +83,19 @@ impl Login {
     }
 }
 
+/// How a client's connection is encrypted.
+#[derive(Clone, Debug)]
+pub struct Encryption {
+    /// As `TLSv1.3`.
+    pub version: String,
+    /// The cipher suite, by its name in the standards.
+    pub cipher: String,
+    /// The length of its key.
+    pub bits: i32,
+    /// The common name in the client's certificate, if it showed one.
+    pub client: Option<String>,
+}
+
 /// Who opens a session.
 #[derive(Clone, Debug, Default)]
 pub struct SessionOptions {
@@ -95,6 +109,10 @@ pub struct SessionOptions {
     pub parameters: Vec<(String, String)>,
     /// The client's address, for logs.
     pub peer: String,
+    /// The address that it has connected to.
+    pub local: Option<SocketAddr>,
+    /// `None` in clear.
+    pub encryption: Option<Encryption>,
     /// What the system has chosen for the client's socket.
     pub keepalive: Keepalive,
     /// The connection's process id as told to the client in BackendKeyData (`pg_backend_pid()`).

@@ -102,3 +102,17 @@ pub(super) fn available(catalog: &Catalog) -> Vec<Row> {
     };
     EXTENSIONS.iter().map(row).collect()
 }
+
+/// `pg_available_extension_versions`: one of each.
+pub(super) fn versions(catalog: &Catalog) -> Vec<Row> {
+    let row = |extension: &Extension| {
+        Row::from([
+            ("name", text(extension.name)),
+            ("version", text(extension.version)),
+            ("installed", truth(installed(catalog).any(|(other, ..)| other.name == extension.name))),
+            ("relocatable", truth(extension.name != PLPGSQL)),
+            ("comment", text(extension.comment)),
+        ])
+    };
+    EXTENSIONS.iter().map(row).collect()
+}

@@ -128,13 +128,11 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 }
 
 /// Definitions of things that do not exist here.
-const NOTHING: [&str; 7] = [
+const NOTHING: [&str; 5] = [
     "pg_get_ruledef",
     "pg_get_statisticsobjdef",
     "pg_get_statisticsobjdef_columns",
     "pg_get_statisticsobjdef_expressions",
-    "inet_client_addr",
-    "inet_server_addr",
     "pg_relation_filepath",
 ];
 

@@ -13,7 +13,7 @@ use crate::names::updatable_views::has_instead;
 use crate::pg_catalog::rows::{Row, count, int, text};
 use crate::pg_catalog::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{access, deparse, domains, routines, sequences, triggers, types, viewdef};
+use crate::pg_catalog::{access, deparse, domains, information_usage, routines, sequences, triggers, types, viewdef};
 use crate::postgres::oids::schema_name;
 use crate::values;
 
@@ -30,7 +30,18 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
         "information_schema_catalog_name" => vec![Row::from([("catalog_name", text(catalog.own_name()))])],
         "schemata" => schemata(catalog),
         "tables" => tables(catalog),
-        "columns" => columns(seen),
+        "columns" | "column_udt_usage" => columns(seen),
+        "element_types" => information_usage::element_types(catalog),
+        "attributes" => information_usage::attributes(catalog),
+        "user_defined_types" => information_usage::composite_types(catalog),
+        "view_table_usage" => information_usage::tables_of_views(catalog),
+        "triggered_update_columns" => information_usage::columns_of_triggers(catalog),
+        "character_sets" => vec![Row::from([
+            ("character_set_name", text("UTF8")),
+            ("character_repertoire", text("UCS")),
+            ("form_of_use", text("UTF8")),
+            ("default_collate_catalog", text(catalog.own_name())),
+        ])],
         "views" => views(seen),
         "sequences" => sequences::information_sequences(catalog),
         "table_constraints" => constraints(catalog),
@@ -41,11 +52,7 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
         "check_constraints" => checks(catalog),
         "table_privileges" | "role_table_grants" => access::privileges(catalog, false),
         "column_privileges" | "role_column_grants" => access::privileges(catalog, true),
-        "domains" => domains::domains(catalog, |ty| {
-            let mut row = column(catalog, Row::default(), 1, "", ty, true);
-            types::of_column(catalog, ty).into_iter().for_each(|of| row.extend(of));
-            row
-        }),
+        "domains" | "domain_udt_usage" => domains::domains(catalog, |ty| of_type(catalog, ty)),
         "domain_constraints" => domains::constraints(catalog),
         "column_domain_usage" => domains::columns(catalog),
         "enabled_roles" | "applicable_roles" => access::enabled_roles(catalog, role),
@@ -66,7 +73,7 @@ fn schemata(catalog: &Catalog) -> Vec<Row> {
     schemas.map(row).collect()
 }
 
-fn relation(catalog: &Catalog, schema: SchemaId, name: &str) -> Row {
+pub(super) fn relation(catalog: &Catalog, schema: SchemaId, name: &str) -> Row {
     Row::from([
         ("table_catalog", text(catalog.own_name())),
         ("table_schema", text(schema_name(catalog, schema))),
@@ -126,6 +133,13 @@ fn columns(seen: &Seen<'_>) -> Vec<Row> {
         }
     }
     rows
+}
+
+/// The columns that describe a type, wherever it stands.
+pub(super) fn of_type(catalog: &Catalog, ty: SqlType) -> Row {
+    let mut row = column(catalog, Row::default(), 1, "", ty, true);
+    types::of_column(catalog, ty).into_iter().for_each(|of| row.extend(of));
+    row
 }
 
 fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlType, nullable: bool) -> Row {

@@ -8,6 +8,7 @@
 mod access;
 mod classes;
 mod comments;
+mod connection;
 mod constraints;
 pub(crate) mod deparse;
 mod dependencies;
@@ -19,6 +20,7 @@ mod functions;
 mod holds;
 pub(crate) mod indexes;
 mod information;
+mod information_usage;
 mod locks;
 mod partitions;
 mod policies;
@@ -34,6 +36,7 @@ mod session_control;
 pub(crate) mod session_functions;
 mod sizes;
 mod statements;
+mod time_zones;
 pub(crate) mod transaction_functions;
 mod triggers;
 mod types;
@@ -77,6 +80,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     sequence_functions::register(context, cell);
     session_control::register(context, cell);
     statements::register(context, cell);
+    connection::register(context, cell);
     exploded::register(context, cell);
     usage::register(context, cell);
     locks::register(context, client);
@@ -139,7 +143,7 @@ impl SystemSchema {
             let of_users = match name {
                 // These say more than definitions do.
                 "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
-                _ if name.starts_with("pg_stat") => make()?,
+                _ if name.starts_with("pg_stat") || name == "pg_timezone_names" => make()?,
                 _ if is_own_view => make()?,
                 "pg_class" => classes::with_sizes(&seen.known.rows(relation, &path, make)?, &seen)?,
                 _ => seen.known.rows(relation, &path, make)?,
@@ -197,6 +201,9 @@ impl SystemSchema {
             "pg_opclass" => extensions::operator_classes(seen.catalog),
             "pg_opfamily" => extensions::operator_families(seen.catalog),
             "pg_available_extensions" => extensions::available(seen.catalog),
+            "pg_available_extension_versions" => extensions::versions(seen.catalog),
+            "pg_timezone_names" => time_zones::rows(),
+            "pg_stat_ssl" => connection::encryption(&self.cell),
             "pg_database" => server::databases(seen.catalog),
             "pg_roles" => access::roles(seen.catalog, false),
             "pg_authid" => access::roles(seen.catalog, true),

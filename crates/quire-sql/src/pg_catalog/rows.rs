@@ -42,6 +42,12 @@ impl Row {
         other.0.into_iter().for_each(|(name, value)| self.insert(name, value));
     }
 
+    /// With these of its columns alone.
+    pub(crate) fn only(mut self, names: &[&str]) -> Row {
+        self.0.retain(|(column, _)| names.contains(column));
+        self
+    }
+
     /// With other names for some of its columns.
     pub(crate) fn renamed(mut self, names: &[(&'static str, &'static str)]) -> Row {
         for (column, _) in &mut self.0 {

@@ -65,7 +65,7 @@ pub(super) fn settings(cell: &ScopeCell) -> Vec<Row> {
 }
 
 /// Whether the session's role may see what another session does.
-fn may_watch(cell: &ScopeCell, catalog: &Catalog, session: &OpenSession) -> bool {
+pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, session: &OpenSession) -> bool {
     let role = cell.identity().map_or(PUBLIC, |identity| identity.current);
     let has_rights_of = |name: &str| catalog.access.role_named(name).is_some_and(|other| catalog.access.has_rights_of(role, other.id));
     has_rights_of("pg_read_all_stats") || has_rights_of(&session.user)

@@ -4,16 +4,15 @@
 
 use std::sync::Arc;
 
+use arrow::compute::SortOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction, Sort as SortKey, WindowFunction};
+use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, ScalarFunction, Sort as SortKey, WindowFunction};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{
-    BinaryExpr, ColumnUnnestList, Distinct, Expr, LogicalPlan, Operator, Projection, Unnest, WindowFunctionDefinition,
-};
+use datafusion::logical_expr::{AggregateUDF, BinaryExpr, Distinct, Expr, LogicalPlan, Operator, Projection, WindowFunctionDefinition};
 use quire_functions::functions::{
-    self, CAST, InTypes, cast_scalar, enum_choice, enum_extreme, enum_place, enum_value, over_frames, sql_error,
+    self, CAST, InTypes, cast_scalar, enum_choice, enum_distinct, enum_extreme, enum_place, enum_value, over_frames, sql_error,
 };
 use quire_types::{SqlType, UserTypes};
 
@@ -21,7 +20,7 @@ use crate::base::result::WireType;
 use crate::planner::column_origins::wire_type_of;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::operands::operand_field;
-use crate::planner::{citext, comparison_keys, composites};
+use crate::planner::{citext, comparison_keys, composites, unnested_arrays};
 use crate::{SqlError, values};
 
 /// The plan as it was written, with its enums in order.
@@ -46,7 +45,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPl
                 return Ok(Transformed::yes(LogicalPlan::Distinct(Distinct::On(distinct))));
             }
             LogicalPlan::Unnest(unnest) => {
-                let node = with_items(unnest)?;
+                let node = unnested_arrays::with_item_types(unnest, item_type)?;
                 is_other |= node.transformed;
                 return Ok(node);
             }
@@ -72,24 +71,12 @@ fn types(state: &SessionState) -> Option<Arc<UserTypes>> {
     state.config_options().extensions.get::<InTypes>().map(InTypes::get).filter(|types| !types.0.is_empty())
 }
 
-/// `unnest` forgets what its arrays hold.
-fn with_items(unnest: Unnest) -> Result<Transformed<LogicalPlan>> {
-    let item = |(list, items): &(usize, ColumnUnnestList)| match wire_type_of(&unnest.input, *list) {
-        Some(WireType::Array(ty @ (SqlType::Enum(_) | SqlType::Composite(_)))) => Some((items.output_column.name.clone(), ty)),
+/// The enum or composite type of a column's items, which may have become known only here.
+fn item_type(plan: &LogicalPlan, column: usize) -> Option<SqlType> {
+    match wire_type_of(plan, column)? {
+        WireType::Array(ty @ (SqlType::Enum(_) | SqlType::Composite(_))) => Some(ty),
         _ => None,
-    };
-    let found: Vec<(String, SqlType)> = unnest.list_type_columns.iter().filter_map(item).collect();
-    if found.is_empty() {
-        return Ok(Transformed::no(LogicalPlan::Unnest(unnest)));
     }
-    let columns = unnest.schema.columns().into_iter().map(|column| {
-        let ty = found.iter().find(|(name, _)| *name == column.name).map(|(_, ty)| *ty);
-        let (relation, name) = (column.relation.clone(), column.name.clone());
-        let value = Expr::Column(column);
-        ty.map_or_else(|| value.clone(), |ty| enum_value(value.clone(), ty).alias_qualified(relation, name))
-    });
-    let columns: Vec<Expr> = columns.collect();
-    Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(LogicalPlan::Unnest(unnest)))?)))
 }
 
 /// The enum that an expression gives.
@@ -122,6 +109,10 @@ fn in_order(expr: Expr, schema: &DFSchema, types: &UserTypes, home: &values::Hom
         return Ok(Transformed::yes(test));
     }
     Ok(match expr {
+        Expr::AggregateFunction(call) if let Some(function) = distinct_in_order(&call, schema, types) => {
+            let params = AggregateFunctionParams { distinct: false, order_by: vec![], ..call.params };
+            Transformed::yes(Expr::AggregateFunction(AggregateFunction { func: Arc::new(function), params }))
+        }
         Expr::AggregateFunction(mut call) => {
             let AggregateFunction { func, params } = &mut call;
             let extreme = extreme(func.name(), params.args.first(), schema, types);
@@ -208,10 +199,20 @@ fn compared(comparison: BinaryExpr, schema: &DFSchema, home: &values::Home<'_>) 
     Ok(Transformed::yes(Expr::BinaryExpr(BinaryExpr { left, op, right })))
 }
 
-fn extreme(name: &str, value: Option<&Expr>, schema: &DFSchema, types: &UserTypes) -> Option<datafusion::logical_expr::AggregateUDF> {
+fn extreme(name: &str, value: Option<&Expr>, schema: &DFSchema, types: &UserTypes) -> Option<AggregateUDF> {
     let ty = enum_of(value.filter(|_| ["min", "max"].contains(&name))?, schema)?;
     let SqlType::Enum(id) = ty else { return None };
     Some(enum_extreme(ty, types.get(id)?.labels(), name == "max"))
+}
+
+/// For `array_agg(DISTINCT mood ORDER BY mood)`: DataFusion's sorts distinct values by nothing but themselves.
+fn distinct_in_order(call: &AggregateFunction, schema: &DFSchema, types: &UserTypes) -> Option<AggregateUDF> {
+    let ([value], [key]) = (call.params.args.as_slice(), call.params.order_by.as_slice()) else { return None };
+    if call.func.name() != "array_agg" || !call.params.distinct || key.expr != *value {
+        return None;
+    }
+    let ty @ SqlType::Enum(id) = enum_of(value, schema)? else { return None };
+    Some(enum_distinct(ty, types.get(id)?.labels(), SortOptions { descending: !key.asc, nulls_first: key.nulls_first }))
 }
 
 /// 22P02 for a constant that is cast to an enum and is none of its values, or has others among its items.

@@ -1,4 +1,5 @@
-//! Corrects the functional dependencies of the relations in FROM, before the query around them is planned, and the types of their set operations.
+//! Corrects the functional dependencies of the relations in FROM, before the query around them is planned, and the types of their set operations
+//! and of what `unnest` gives.
 //!
 //! When a query groups by a key, DataFusion also groups by every column that the key determines, so that these may be selected. It reads
 //! from the relations' schemas what determines what. For subqueries, WITH queries and views these claim too much
@@ -11,8 +12,8 @@ use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, Relati
 use datafusion::sql::sqlparser::ast::TableFactor;
 use quire_optimizer::with_true_dependencies;
 
-use crate::planner::set_operations;
 use crate::planner::volatile_values::Copies;
+use crate::planner::{set_operations, unnested_arrays};
 
 /// Has relations planned as they are, and looks at what became of them.
 #[derive(Debug, Default)]
@@ -25,13 +26,17 @@ pub(crate) struct TrueRelations {
 impl RelationPlanner for TrueRelations {
     fn plan_relation(&self, relation: TableFactor, context: &mut dyn RelationPlannerContext) -> Result<RelationPlanning> {
         let may_group = matches!(relation, TableFactor::Derived { .. } | TableFactor::Table { args: None, .. });
-        if self.is_asked.swap(false, Ordering::Relaxed) || !may_group {
+        let is_unnest = matches!(relation, TableFactor::UNNEST { .. });
+        if self.is_asked.swap(false, Ordering::Relaxed) || !(may_group || is_unnest) {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
         let is_with_query = matches!(&relation, TableFactor::Table { name, .. } if name.0.len() == 1);
         self.is_asked.store(true, Ordering::Relaxed);
         let plan = context.plan(relation);
         self.is_asked.store(false, Ordering::Relaxed);
+        if is_unnest {
+            return Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(unnested_arrays::typed_relation(plan?)?, None))));
+        }
         let plan = if is_with_query { self.copies.of_named(plan?)? } else { plan? };
         // The plan has its alias already.
         let planned = PlannedRelation::new(with_true_dependencies(set_operations::apply(plan)?)?, None);

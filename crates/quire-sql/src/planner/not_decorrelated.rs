@@ -4,7 +4,7 @@
 //!   condition by itself, and not for a constant.
 //! - **IN over a query with LIMIT, or over the outer row**: DataFusion has no join for it.
 //! - **An aggregate without GROUP BY** gives a row even if it has no input. A join finds a row only where there is input.
-//! - **OFFSET and LIMIT 0** are meant for each outer row.
+//! - **OFFSET and LIMIT 0** are meant for each outer row, and so is **an aggregate over `random()`** and its like.
 //! - **Windows, ROLLUP, outer joins and EXCEPT** depend on all rows of the subquery. A join would filter the rows only above them.
 //!
 //! Such a subquery runs once per outer row ([`crate::planner::per_row_subqueries`]): slower, but right. An EXISTS that is always true
@@ -23,6 +23,7 @@ use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::per_row_subqueries::{State, as_call, calls_below, lateral, lateral_subquery};
 use crate::planner::scalar_subqueries::has_a_row;
+use crate::planner::volatile_values::plan_varies;
 
 /// The plan with calls or constants for such subqueries.
 pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
@@ -175,7 +176,13 @@ fn has_conditions_on_groups(plan: &LogicalPlan) -> bool {
 
 /// The same of one that stands for a value. Its own aggregate is what the planner's join is made for.
 fn is_value_misread(subquery: &Subquery, schema: &DFSchema) -> bool {
-    is_correlated(subquery, schema) && (depends_on_choice(below_aggregate(&subquery.subquery)) || groups_unequal(&subquery.subquery))
+    let plan = &subquery.subquery;
+    is_correlated(subquery, schema) && (depends_on_choice(below_aggregate(plan)) || groups_unequal(plan) || gathers_varying(plan))
+}
+
+/// Whether an aggregate takes values that differ from call to call.
+fn gathers_varying(plan: &LogicalPlan) -> bool {
+    plan.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_)) && plan_varies(node)?)).unwrap_or(true)
 }
 
 /// The same of LATERAL.

@@ -25,10 +25,10 @@ use crate::planner::operands::{
 };
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
-    type_coercion, window_keys,
+    type_coercion, unnested_arrays, window_keys,
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
-use crate::syntax::type_operators::{CHOSEN, INTEGER, SUMMED, UNNESTED};
+use crate::syntax::type_operators::{CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
 use crate::values::{Home, MARKED_MIN};
 
 /// Aggregates whose result depends on the order of rows.
@@ -73,6 +73,9 @@ impl ExprPlanner for PgOperators {
             let is_multirange = |field: FieldRef| matches!(SqlType::of_field(&field), Some(SqlType::Multirange(_)));
             let ranges = operand_field(&left, schema).is_ok_and(is_multirange);
             return Ok(PlannerResult::Planned(if ranges { self.call(functions::RANGES_OF, vec![left]) } else { left }));
+        }
+        if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == ITEMS) {
+            return Ok(PlannerResult::Planned(unnested_arrays::typed_call(left, schema)));
         }
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == SUMMED) {
             let is_real = operand_field(&left, schema).is_ok_and(|field| *field.data_type() == DataType::Float32);

@@ -185,6 +185,7 @@ fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusi
         .and_then(crate::planner::correlated_columns::apply)
         .and_then(crate::planner::exists_as_value::apply)
         .and_then(crate::planner::in_subqueries::apply)
+        .and_then(crate::planner::volatile_values::subqueries_apart)
         .and_then(crate::planner::scalar_subqueries::apply)
         .and_then(crate::planner::aggregates_in_order::apply)
         .and_then(crate::planner::windows_in_order::apply)

@@ -1,16 +1,17 @@
-//! `unnest` of arrays with several dimensions. DataFusion makes rows of the lists that arrays are stored as; these may hold more than the
-//! elements.
+//! What DataFusion's `unnest` gets wrong. It makes rows of the lists that arrays are stored as, which hold more than the elements if they
+//! have several dimensions. And it gives the items Arrow's type alone, so that a uuid, a jsonb or an enum becomes a text.
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
-use datafusion::common::Result;
-use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ScalarUDF, Unnest};
-use quire_functions::functions::{self, ELEMENTS};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::{ColumnUnnestList, Expr, LogicalPlan, Projection, ScalarUDF, Unnest};
+use quire_functions::functions::{self, ELEMENTS, as_document};
 use quire_optimizer::contains_node;
-use quire_types::is_range;
+use quire_types::{SqlType, is_range};
 
+use crate::planner::operands::operand_field;
 use crate::syntax::set_returning::LIST;
 
 /// The plan with nothing but elements in such lists.
@@ -57,4 +58,50 @@ fn gives_rows(column: &Expr) -> bool {
         Expr::ScalarFunction(call) => call.func.name().starts_with(LIST),
         _ => false,
     }
+}
+
+/// The type of an array's items, if Arrow's does not say it.
+fn noted_item(array: &Field) -> Option<SqlType> {
+    SqlType::of_field(array)?.element().filter(|ty| ty.is_noted_in_arrays())
+}
+
+/// `unnest` in an expression, with the type of its items.
+pub(super) fn typed_call(call: Expr, schema: &DFSchema) -> Expr {
+    let Expr::Unnest(unnest) = &call else { return call };
+    match operand_field(&unnest.expr, schema).ok().and_then(|array| noted_item(&array)) {
+        Some(ty) => as_document(call, ty),
+        None => call,
+    }
+}
+
+/// `unnest` in FROM likewise.
+pub(super) fn typed_relation(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut is_typed = false;
+    let changed = plan.transform_up(|node| match node {
+        LogicalPlan::Unnest(unnest) => {
+            let node = with_item_types(unnest, |input, list| noted_item(input.schema().field(list)))?;
+            is_typed |= node.transformed;
+            Ok(node)
+        }
+        node if is_typed => node.recompute_schema().map(Transformed::yes),
+        node => Ok(Transformed::no(node)),
+    })?;
+    Ok(changed.data)
+}
+
+/// The node below a projection that gives its items their types. `item` tells that of a column of its input.
+pub(super) fn with_item_types(unnest: Unnest, item: impl Fn(&LogicalPlan, usize) -> Option<SqlType>) -> Result<Transformed<LogicalPlan>> {
+    let typed = |(list, items): &(usize, ColumnUnnestList)| Some((items.output_column.name.clone(), item(&unnest.input, *list)?));
+    let found: Vec<(String, SqlType)> = unnest.list_type_columns.iter().filter_map(typed).collect();
+    if found.is_empty() {
+        return Ok(Transformed::no(LogicalPlan::Unnest(unnest)));
+    }
+    let columns = unnest.schema.columns().into_iter().map(|column| {
+        let ty = found.iter().find(|(name, _)| *name == column.name).map(|(_, ty)| *ty);
+        let (relation, name) = (column.relation.clone(), column.name.clone());
+        let value = Expr::Column(column);
+        ty.map_or_else(|| value.clone(), |ty| as_document(value.clone(), ty).alias_qualified(relation, name))
+    });
+    let columns: Vec<Expr> = columns.collect();
+    Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(LogicalPlan::Unnest(unnest)))?)))
 }

@@ -12,22 +12,47 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, Result, TableReference};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::logical_plan::{Sort, Window};
+use datafusion::logical_expr::logical_plan::{Sort, SubqueryAlias, Window};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection};
 use parking_lot::Mutex;
-use quire_optimizer::{contains_node, copy_of, is_once, once, varies};
+use quire_optimizer::{contains_expression, contains_node, copy_of, is_once, once, varies};
+
+use crate::planner::node_expressions::rewritten;
 
 /// What columns for such values are called, with a number.
 const NAMED: &str = "quire:once";
 /// What columns are called that such values are computed from when rows are sorted, with a number.
 const GIVEN: &str = "quire:given";
+/// What subqueries with such values are called, with a number.
+const APART: &str = "quire:varying";
 
 /// Whether a plan would give other rows if it ran again on the same tables.
 pub(crate) fn plan_varies(plan: &LogicalPlan) -> Result<bool> {
     contains_node(plan, |node| Ok(node.expressions().iter().any(varies)))
+}
+
+/// The plan with a name of its own in each subquery that has such values. DataFusion takes subqueries that read alike for one, and
+/// `(SELECT random()) = (SELECT random())` for true.
+pub(crate) fn subqueries_apart(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_varying = |expr: &Expr| matches!(expr, Expr::ScalarSubquery(subquery) if plan_varies(&subquery.subquery).unwrap_or(true));
+    if !contains_expression(&plan, is_varying)? {
+        return Ok(plan);
+    }
+    let mut count = 0;
+    let changed = plan.transform_up_with_subqueries(|node| {
+        rewritten(node, |expr, _| match &expr {
+            Expr::ScalarSubquery(subquery) if is_varying(&expr) => {
+                count += 1;
+                let named = SubqueryAlias::try_new(subquery.subquery.clone(), TableReference::bare(format!("{APART}{count}")))?;
+                Ok(Transformed::yes(Expr::ScalarSubquery(subquery.with_plan(Arc::new(LogicalPlan::SubqueryAlias(named))))))
+            }
+            _ => Ok(Transformed::no(expr)),
+        })
+    })?;
+    Ok(changed.data)
 }
 
 /// The plan with such values computed once. Its types are resolved.

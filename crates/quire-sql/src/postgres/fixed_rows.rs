@@ -30,10 +30,15 @@ pub(crate) fn batch(relation: &'static Relation) -> Result<Option<RecordBatch>> 
     Ok(Some(made))
 }
 
-fn table(name: &str) -> Result<Option<Arc<ArrowTable>>> {
+/// The library's tables, read once.
+pub(super) fn library_tables() -> Result<&'static PgCatalogStaticTables> {
     static TABLES: LazyLock<std::result::Result<PgCatalogStaticTables, String>> =
         LazyLock::new(|| PgCatalogStaticTables::try_new().map_err(|e| e.to_string()));
-    let all = TABLES.as_ref().map_err(|e| datafusion::error::DataFusionError::Internal(e.clone()))?;
+    TABLES.as_ref().map_err(|e| datafusion::error::DataFusionError::Internal(e.clone()))
+}
+
+fn table(name: &str) -> Result<Option<Arc<ArrowTable>>> {
+    let all = library_tables()?;
     Ok(Some(
         match name {
             "pg_aggregate" => &all.pg_aggregate,

@@ -282,6 +282,7 @@ fn template(
     let context = SessionContext::new_with_state(state);
     datafusion_pg_catalog::setup_pg_catalog(&context, DATABASE, datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider)
         .map_err(|e| datafusion_error(*e))?;
+    context.register_udtf("pg_get_keywords", Arc::new(crate::postgres::keywords::Keywords));
     functions.register(&context);
     let system = database.system.read().clone();
     Ok((context.state(), system))

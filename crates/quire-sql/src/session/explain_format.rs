@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(written(Format::Text, false), text);
         assert_eq!(written(Format::Text, true), "Update on t: rows=2\n  a < \"b\"\nExecution Time: 1.500 ms");
         for operators in [false, true] {
-            let json: serde_json::Value = serde_json::from_str(&written(Format::Json, operators)).unwrap();
+            let json: serde_json::Value = serde_json::from_str(&written(Format::Json, operators)).expect("options that are known");
             assert_eq!(json[0]["Plan"]["Plans"][0]["Details"], "a < \"b\"");
             assert_eq!(json[0]["Execution Time"], 1.5);
             assert!(written(Format::Xml, operators).contains("<Plans>\n        <Plan>\n          <Node-Type>Result</Node-Type>"));

@@ -65,14 +65,15 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
         return Ok(());
     }
     without_constant_order(call);
-    if ["array_agg", "string_agg"].contains(&name.as_str()) {
+    if ["array_agg", "string_agg", "json_agg"].contains(&name.as_str()) {
         order_distinct(call);
     }
     if ORDERED.contains(&name.as_str()) && !call.within_group.is_empty() {
         *expr = ordered(call, &name)?;
     } else if name == "json_agg" {
+        let list = if take_distinct(call) { "quire_json_distinct" } else { "quire_json_list" };
         let values = gathering(call, &[0], |value| ast::call("quire_json_item", vec![value]))?;
-        *expr = ast::call("quire_json_list", values);
+        *expr = ast::call(list, values);
     } else if name == "json_object_agg" {
         let mut keys = gathering(call, &[0], |key| typed_cast(key, SqlType::Text))?;
         keys.extend(gathering(call, &[1], |value| ast::call("to_json", vec![value]))?);
@@ -116,6 +117,13 @@ fn without_constant_order(call: &mut Function) {
 
 fn has_order(list: &FunctionArgumentList) -> bool {
     list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)))
+}
+
+/// Lets `json_agg(DISTINCT x)` gather all values in their order, and tells whether it was DISTINCT. The planner sorts distinct values by
+/// nothing but themselves, and they are texts by then.
+fn take_distinct(call: &mut Function) -> bool {
+    let FunctionArguments::List(list) = &mut call.args else { return false };
+    list.duplicate_treatment.take() == Some(DuplicateTreatment::Distinct)
 }
 
 /// Lets `jsonb_agg(DISTINCT x)` gather all values: what they are in order by, and which are equal, is for them to say when they are there. Tells

@@ -22,7 +22,7 @@ use crate::syntax::column_names::{self, name_apart, name_derived};
 use crate::syntax::expressions::{null, taken, text_literal};
 use crate::syntax::in_lists::{among_constants, rows_among, whether_among};
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
-use crate::syntax::type_operators::{CHOSEN, SUMMED};
+use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
     aggregates, array_forms, function_forms, grouping, lead_defaults, named_windows, names_beside_rows, operator_forms, outer_columns,
     queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
@@ -124,10 +124,11 @@ impl VisitorMut for Rewriter {
         operator_forms::match_own_patterns(expr);
         self.calls_users |= matches!(&*expr, Expr::Function(call) if user_calls::called(&call.name).is_some());
         self.needs_operators |= array_forms::needs_operator(expr);
-        match expression(expr) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
+        if let Err(error) = expression(expr) {
+            return ControlFlow::Break(error);
         }
+        type_items(expr);
+        ControlFlow::Continue(())
     }
 }
 

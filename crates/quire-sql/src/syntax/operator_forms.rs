@@ -15,6 +15,7 @@ use crate::syntax::collations;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
 use crate::syntax::set_returning::gives_rows;
+use crate::syntax::type_operators::is_unnest;
 
 /// What an item is called that ARRAY collects from a query's rows.
 const ITEM: &str = "quire:item";
@@ -189,11 +190,8 @@ pub(crate) fn array_of_rows(query: Query) -> Expr {
     call("quire_array", vec![Expr::Subquery(outer)])
 }
 
-fn is_unnest(expr: &Expr) -> bool {
-    match expr {
-        Expr::Function(function) => function.name.0.last().and_then(|p| p.as_ident()).is_some_and(|name| fold(name) == "unnest"),
-        _ => false,
-    }
+fn has_unnest(expr: &Expr) -> bool {
+    visit_expressions(expr, |expr| if is_unnest(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
 /// `ARRAY(SELECT x … ORDER BY y)` by way of `array_agg`.
@@ -201,7 +199,7 @@ fn array_of(mut query: Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Exp
     let SetExpr::Select(select) = query.body.as_ref() else { return Ok(array_of_rows(query)) };
     let grouped = !matches!(&select.group_by, datafusion::sql::sqlparser::ast::GroupByExpr::Expressions(e, _) if e.is_empty());
     let several = |item: &SelectItem| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => gives_rows(expr) || is_unnest(expr),
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => gives_rows(expr) || has_unnest(expr),
         _ => false,
     };
     let is_cut = query.limit_clause.is_some() || query.fetch.is_some();

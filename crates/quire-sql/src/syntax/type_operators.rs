@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Value};
 
 use crate::syntax::casts::integer_literal;
 use crate::syntax::expressions::{nested, null, taken};
+use crate::syntax::identifiers::fold;
 
 /// The operator by which `operators` makes an integer of a literal when it plans it, so that a function knows the constant from then on;
 /// a cast would only become one when the plan is simplified.
@@ -21,6 +22,22 @@ pub(crate) fn unnested(expr: &mut Expr) {
     if !matches!(expr, Expr::Array(_)) {
         let op = BinaryOperator::PGCustomBinaryOperator(UNNESTED.map(str::to_string).to_vec());
         *expr = Expr::BinaryOp { left: Box::new(nested(taken(expr))), op, right: Box::new(null()) };
+    }
+}
+
+/// The operator by which `operators` is asked for the type of what `unnest` gives.
+pub(crate) const ITEMS: [&str; 2] = ["quire", "items"];
+
+/// Whether it is a call of `unnest`.
+pub(crate) fn is_unnest(expr: &Expr) -> bool {
+    matches!(expr, Expr::Function(call) if call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold(name) == "unnest"))
+}
+
+/// A call of `unnest` with the type of its array's items.
+pub(crate) fn type_items(expr: &mut Expr) {
+    if is_unnest(expr) {
+        let op = BinaryOperator::PGCustomBinaryOperator(ITEMS.map(str::to_string).to_vec());
+        *expr = Expr::BinaryOp { left: Box::new(taken(expr)), op, right: Box::new(null()) };
     }
 }
 

@@ -15,7 +15,7 @@ use quire_types::Lsn;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, unknown_outcome};
-use crate::base::options::SessionOptions;
+use crate::base::options::{Encryption, SessionOptions};
 use crate::base::settings::SharedSettings;
 use crate::syntax::source_text::SourceText;
 use crate::transaction::progress::Progress;
@@ -30,11 +30,18 @@ const COMMIT_PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// All of them, by their process ids.
-#[derive(Default)]
 pub(crate) struct OpenSessions {
+    /// When the node started.
+    pub(crate) since: i64,
     by_pid: Mutex<BTreeMap<i32, Arc<OpenSession>>>,
     /// What their statements have cost, and those of sessions that have ended.
     pub(crate) statements: StatementTotals,
+}
+
+impl Default for OpenSessions {
+    fn default() -> OpenSessions {
+        OpenSessions { since: now(), by_pid: Mutex::default(), statements: StatementTotals::default() }
+    }
 }
 
 impl OpenSessions {
@@ -66,6 +73,9 @@ pub(crate) struct OpenSession {
     pub(crate) user: String,
     pub(crate) database: String,
     pub(crate) client: Option<SocketAddr>,
+    /// The address that the client has connected to.
+    pub(crate) local: Option<SocketAddr>,
+    pub(crate) encryption: Option<Encryption>,
     /// In microseconds since 1970, as all times here.
     pub(crate) began: i64,
     settings: SharedSettings,
@@ -179,6 +189,8 @@ impl OpenSession {
             user: options.user.clone(),
             database: options.database.clone(),
             client: options.peer.parse().ok(),
+            local: options.local,
+            encryption: options.encryption.clone(),
             began,
             settings,
             cancel,

@@ -414,8 +414,7 @@ impl Transaction {
                 Some(KeyAssert { constraint: constraint as u32, ..*key })
             };
             for keys in [&mut write.keys, &mut write.key_reads] {
-                let kept = std::mem::take(keys).into_vec().iter().filter_map(moved).collect();
-                keys.extend(kept);
+                *keys = keys.iter().filter_map(moved).collect();
             }
         }
         let moved = self.moved_comments(&def, ordinals);
