@@ -195,6 +195,7 @@ files! {
     types_numeric,
     types_numeric_digits,
     types_numeric_functions,
+    types_object_ids,
     types_of_catalogs,
     types_of_items,
     types_range,

@@ -17,7 +17,7 @@ use crate::syntax::ast::{call, number, object_name};
 use crate::syntax::column_names::item_name;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::identifiers::{fold, missing_relation, split};
-use crate::syntax::type_names;
+use crate::syntax::{object_ids, type_names};
 use crate::{SqlError, values};
 
 /// The function that says of a number that it is an oid.
@@ -343,8 +343,9 @@ fn is_text(data_type: &DataType) -> bool {
     }
 }
 
-/// `x::regclass::text` to the name, `x::regclass` otherwise to the oid.
-pub(crate) fn rewrite(expr: &mut Expr, catalog: &Catalog, path: &[String]) -> Result<(), SqlError> {
+/// `x::regclass::text` to the name, `x::regclass` otherwise to the oid. In a query that keeps its type, for the planner to find where
+/// it becomes a name.
+pub(crate) fn rewrite(expr: &mut Expr, is_in_query: bool, catalog: &Catalog, path: &[String]) -> Result<(), SqlError> {
     compare_oids(expr, catalog);
     if let Expr::Cast { expr: inner, data_type, .. } = expr
         && let Some(value) = text_config(inner, data_type)
@@ -361,7 +362,14 @@ pub(crate) fn rewrite(expr: &mut Expr, catalog: &Catalog, path: &[String]) -> Re
     }
     if let Some((operand, ty)) = reg_cast(expr) {
         let oid = oid_of(operand, ty, catalog, path)?;
-        *expr = if ty == RegType::Proc { ty.to_name(oid) } else { cast(oid, DataType::BigInt(None)) };
+        *expr = match ty {
+            RegType::Proc => ty.to_name(oid),
+            _ if ty == RegType::Oid || !is_in_query => cast(oid, DataType::BigInt(None)),
+            _ => {
+                let oid = if object_ids::is_oid(&oid) { oid } else { cast(oid, DataType::BigInt(None)) };
+                cast(oid, DataType::Custom(ObjectName::from(vec![Ident::new(ty.name())]), vec![]))
+            }
+        };
     }
     Ok(())
 }

@@ -391,7 +391,7 @@ impl VisitorMut for Names<'_> {
         self.spreads_row |= row_expansion::is_spread(expr);
         ast::hide_attributes(expr);
         flow(user_types::in_expression(expr, &self.resolver()))?;
-        flow(reg_casts::rewrite(expr, self.catalog, self.path))
+        flow(reg_casts::rewrite(expr, !self.called.is_empty(), self.catalog, self.path))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Self::Break> {

@@ -257,6 +257,9 @@ impl ScalarUDFImpl for TypeOf {
 }
 
 fn type_name(field: &Field) -> String {
+    if let Some((ty, _)) = crate::planner::object_names::noted(field) {
+        return ty.to_string();
+    }
     if let Some(ty) = SqlType::of_rows(field) {
         return ty.name();
     }

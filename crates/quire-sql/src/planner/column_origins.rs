@@ -143,7 +143,7 @@ fn named_column<'a>(expr: &Expr, input: &'a LogicalPlan) -> Option<(&'a Arc<Tabl
 }
 
 /// The expression from which a column comes, and what it is over.
-fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
+pub(super) fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
     match plan {
         LogicalPlan::Projection(projection) => match plain(projection.expr.get(column)?) {
             Expr::Column(named) => origin(&projection.input, projection.input.schema().maybe_index_of_column(named)?),

@@ -18,7 +18,7 @@ use quire_types::{SqlType, UserTypes};
 
 use crate::base::result::WireType;
 use crate::planner::column_origins::wire_type_of;
-use crate::planner::node_expressions::rewritten;
+use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
 use crate::planner::{citext, comparison_keys, composites, unnested_arrays};
 use crate::{SqlError, values};
@@ -149,16 +149,6 @@ fn in_order(expr: Expr, schema: &DFSchema, types: &UserTypes, home: &values::Hom
             _ => Transformed::no(expr),
         },
     })
-}
-
-/// Of what an expression gives one, and forgets of what type it is.
-fn chosen(expr: &Expr) -> Vec<&Expr> {
-    match expr {
-        Expr::Case(case) => case.when_then_expr.iter().map(|(_, result)| result.as_ref()).chain(case.else_expr.as_deref()).collect(),
-        Expr::ScalarFunction(call) if call.func.name() == "coalesce" => call.args.iter().collect(),
-        Expr::ScalarFunction(call) if call.func.name() == "nullif" => call.args.iter().take(1).collect(),
-        _ => vec![],
-    }
 }
 
 fn is_equality(op: Operator) -> bool {

@@ -35,6 +35,7 @@ pub(crate) mod locking_clauses;
 pub(crate) mod long_literals;
 pub(crate) mod node_expressions;
 pub(crate) mod not_decorrelated;
+pub(crate) mod object_names;
 pub(crate) mod operands;
 pub(crate) mod per_row_subqueries;
 pub(crate) mod pg_operators;

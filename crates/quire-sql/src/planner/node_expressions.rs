@@ -34,3 +34,13 @@ pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
 pub(crate) fn expr_has_subquery(expr: &Expr, test: &dyn Fn(&Subquery) -> bool) -> bool {
     expr.exists(|expr| Ok(subquery_of(expr).is_some_and(test))).unwrap_or(false)
 }
+
+/// The values of which an expression gives one. The planner keeps no more of their type than Arrow's.
+pub(super) fn chosen(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::Case(case) => case.when_then_expr.iter().map(|(_, result)| result.as_ref()).chain(case.else_expr.as_deref()).collect(),
+        Expr::ScalarFunction(call) if call.func.name() == "coalesce" => call.args.iter().collect(),
+        Expr::ScalarFunction(call) if call.func.name() == "nullif" => call.args.iter().take(1).collect(),
+        _ => vec![],
+    }
+}

@@ -107,7 +107,7 @@ pub(crate) fn plan_source(context: &SessionContext, mut statement: Statement) ->
 }
 
 async fn prepared(state: &mut SessionState, session: &State, statement: Statement, names: &[Option<String>]) -> Result<Query, SqlError> {
-    let plan = logical_plan(state, session, statement).await?;
+    let plan = logical_plan(state, session, statement, false).await?;
     let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).map_err(datafusion_error)?;
     with_columns(plan, &with_type_names(state, names))
 }
@@ -119,7 +119,7 @@ async fn prepared_shown(
     statement: Statement,
     names: &[Option<String>],
 ) -> Result<Query, SqlError> {
-    let plan = logical_plan(state, session, statement).await?;
+    let plan = logical_plan(state, session, statement, true).await?;
     let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).and_then(display_scale::apply);
     with_columns(plan.map_err(datafusion_error)?, &with_type_names(state, names))
 }
@@ -160,11 +160,12 @@ fn with_columns(plan: LogicalPlan, names: &[Option<String>]) -> Result<Query, Sq
 }
 
 /// Plans a statement with prepared expressions, and refuses what would bypass the session (DDL and DML that the planner would run itself).
-async fn logical_plan(state: &mut SessionState, session: &State, statement: Statement) -> Result<LogicalPlan, SqlError> {
+async fn logical_plan(state: &mut SessionState, session: &State, statement: Statement, is_shown: bool) -> Result<LogicalPlan, SqlError> {
     let plan = Box::pin(as_written(state, statement)).await?;
     let plan = crate::planner::domain_checks::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::enum_order::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::unnested_arrays::apply(plan).map_err(datafusion_error)?;
+    let plan = crate::planner::object_names::apply(plan, state, is_shown).map_err(datafusion_error)?;
     crate::planner::recursive_types::check(&plan).map_err(datafusion_error)?;
     let plan = corrected(plan, session).map_err(datafusion_error)?;
     match &plan {

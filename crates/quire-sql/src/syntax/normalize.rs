@@ -24,7 +24,7 @@ use crate::syntax::in_lists::{among_constants, rows_among, whether_among};
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
-    aggregates, array_forms, function_forms, grouping, lead_defaults, named_windows, names_beside_rows, operator_forms, outer_columns,
+    aggregates, array_forms, function_forms, grouping, lead_defaults, named_windows, names_beside_rows, object_ids, operator_forms, outer_columns,
     queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
 };
 use crate::values::{Field, Fields, Home, interval_within};
@@ -102,6 +102,7 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
         session_calls::rewrite(expr);
+        object_ids::note(expr);
         array_forms::type_nulls(expr);
         user_calls::gather(expr);
         // Before somebody takes the name of a part for a column's.
