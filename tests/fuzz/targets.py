@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from .mutation import mutated, words_mutated
 from .samples import COPIED, COPY_BINARY, COPY_CSV, COPY_TEXT, STATEMENTS, VALUES, slt_statements
-from .wire import EXECUTE, SYNC, Answer, Closed, Connection, bind, message, parse, query
+from .wire import EXECUTE, SYNC, Answer, Closed, Connection, Silence, bind, message, parse, query
 
 Connect = Callable[[], Connection]
 # Runs a case by its random numbers; gives what was sent, and what is wrong with the answer, if something is.
@@ -38,6 +38,18 @@ def internal(answer: Answer) -> str | None:
     """An error that is nobody's but the server's. What PostgreSQL itself calls so is left out."""
     wrong = (f"{code}: {text}" for code, text in answer.errors if code.startswith("XX") and "version number" not in text)
     return next(wrong, None)
+
+
+def ends_within_a_message(data: bytes) -> bool:
+    """Whether a wrong length has made more of the bytes one message than there are: the server is right to wait for the rest."""
+    while len(data) >= 5:
+        (length,) = struct.unpack("!i", data[1:5])
+        if length < 4:
+            return False
+        if length + 1 > len(data):
+            return True
+        data = data[length + 1 :]
+    return bool(data)
 
 
 def messages(connect: Connect) -> Case:
@@ -73,10 +85,10 @@ def messages(connect: Connect) -> Case:
             length = len(body) + 4 if rng.random() < 0.97 else rng.choice([0, 3, -1, 5, 1 << 30])
             parts.append(kind + struct.pack("!i", length) + body)
         # Whatever it waits for: an end to the copy, the rest of a message, the end of the batch.
-        sent = b"".join(parts)
+        sent, end = b"".join(parts), message(b"f", b"\0") + SYNC + query("SELECT 'here'")
         connection = session.get()
         try:
-            connection.send(sent + message(b"f", b"\0") + SYNC + query("SELECT 'here'"))
+            connection.send(sent + end)
             while True:
                 answer = connection.answer()
                 if wrong := internal(answer):
@@ -86,7 +98,10 @@ def messages(connect: Connect) -> Case:
                     connection.send(message(b"f", b"\0"))
                 if [b"here"] in answer.rows:
                     return sent, None
-        except (Closed, TimeoutError) as closed:
+        except Silence:
+            session.forget()
+            return sent, None if ends_within_a_message(sent + end) else "no answer"
+        except Closed as closed:
             session.forget()
             return sent, f"{closed.args}" if closed.args and closed.args[0].startswith("XX") else None
 

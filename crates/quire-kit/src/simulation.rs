@@ -42,17 +42,23 @@ struct World {
     /// Who waits: until when, and by a number for those that wait until the same moment.
     waiting: BTreeMap<(Duration, u64), Waker>,
     last_wait: u64,
+    /// Of a task that does nothing. See [`pass`].
+    idler: Option<Waker>,
 }
 
 /// Runs the future on this thread, in a world that follows from `seed`.
 pub fn run<F: Future>(seed: u64, future: F) -> io::Result<F::Output> {
     let random = StdRng::seed_from_u64(seed);
-    let world = World { random, began: Instant::now(), passed: Duration::ZERO, waiting: BTreeMap::new(), last_wait: 0 };
+    let world = World { random, began: Instant::now(), passed: Duration::ZERO, waiting: BTreeMap::new(), last_wait: 0, idler: None };
     let before = WORLD.replace(Some(world));
     assert!(before.is_none(), "a thread has one simulation at a time");
     let _ends = Ends;
     // Without timers and sockets of the machine: who uses them is told.
     let runtime = tokio::runtime::Builder::new_current_thread().on_thread_park(pass).build()?;
+    runtime.spawn(std::future::poll_fn(|context| {
+        drop(with(|world| world.idler.replace(context.waker().clone())));
+        Poll::<()>::Pending
+    }));
     Ok(runtime.block_on(future))
 }
 
@@ -70,11 +76,13 @@ fn pass() {
     let next = with(|world| {
         let ((until, _), waker) = world.waiting.pop_first()?;
         world.passed = world.passed.max(until);
-        Some(waker)
+        Some((waker, world.idler.take()))
     });
     // Not within: it may end a task, and with it others' waiting.
-    if let Some(waker) = next.flatten() {
+    if let Some((waker, idler)) = next.flatten() {
         waker.wake();
+        // That may have woken no task, as in a set of futures that nobody asks at the moment. The runtime would then sleep for good.
+        idler.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -202,6 +210,9 @@ pub(crate) fn process() -> Option<Process> {
 
 #[cfg(test)]
 mod tests {
+    use futures::StreamExt;
+    use futures::stream::FuturesUnordered;
+
     use super::*;
     use crate::{random, task};
 
@@ -216,6 +227,18 @@ mod tests {
         let [first, again, other] = [1, 1, 2].map(|seed| run(seed, story()).ok());
         assert_eq!(first, again);
         assert_ne!(first, other);
+    }
+
+    #[test]
+    fn time_passes_beyond_a_wait_that_wakes_nobody() {
+        let passed = run(1, async {
+            let began = clock::now();
+            let mut waits: FuturesUnordered<_> = [1, 2, 3].map(|seconds| clock::sleep(Duration::from_secs(seconds))).into_iter().collect();
+            waits.next().await;
+            clock::sleep(Duration::from_secs(9)).await;
+            clock::since(began)
+        });
+        assert_eq!(passed.ok(), Some(Duration::from_secs(10)));
     }
 
     #[test]
