@@ -2,7 +2,7 @@
 
 use crate::compare::{Difference, Kind};
 
-/// Differences that are wanted: `docs/compatibility.md`, "By design". Each has its reason.
+/// Differences that are wanted: `docs/guide/coming-from-postgresql.md`. Each has its reason.
 const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
     ("unique keys are checked at the end of a statement", |difference, sql| {
         difference.kind == Kind::Accepted
@@ -15,6 +15,9 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
     }),
     ("PostgreSQL 15 takes a column that equals a constant below grouping sets for one above them", |difference, sql| {
         difference.kind == Kind::WrongRows && has_grouping_sets(sql) && (sql.contains("ORDER BY") || sql.contains("DISTINCT"))
+    }),
+    ("PostgreSQL's right() overflows when it negates the least integer", |difference, sql| {
+        difference.kind == Kind::WrongRows && sql.contains("right(") && sql.contains("-2147483648")
     }),
     ("a literal without a type is a text where PostgreSQL asks for one", |difference, _| {
         difference.kind == Kind::Accepted && ["42725", "42804"].iter().any(|code| difference.cause.starts_with(code))
@@ -29,17 +32,8 @@ pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str>
 /// Defects that are known, each with words that are in every statement which runs into it, or in its error. Those are left out, so that a
 /// run finds what is new, and the short one passes. Take a line out when its defect is gone; `QUIRE_RANDOM_GAPS=1` tries all of them.
 const GAPS: &[(&str, &[&str])] = &[
-    ("IN a list with an expression that is NULL is false", &["IN (", "NULL"]),
     ("a table without columns has no partition by a sub-query", &["All partition by columns should have an ordering"]),
-    ("DISTINCT ON two equal expressions fails", &["DISTINCT ON"]),
-    ("an aggregate over a window is taken for sorted", &[" OVER (", " ORDER BY 1"]),
-    ("windows over keys that joins have sorted fail", &[" OVER (PARTITION BY", " JOIN "]),
-    ("-0.0 is not taken for 0.0", &["nullif("]),
-    ("greatest and least of numerics with different numbers of digits", &["greatest("]),
-    ("greatest and least of numerics with different numbers of digits", &["least("]),
-    ("NULL is not the largest value in an array", &["(ARRAY["]),
-    ("timestamp(0) rounds the other way before 1970", &["::timestamp(0)"]),
-    ("functions of the least and of negative numbers", &["right("]),
+    ("windows take no columns of the query around them", &["Window expressions should not contain a mixed of outer references"]),
 ];
 
 /// Why a statement or an error is left out, if it is.

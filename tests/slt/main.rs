@@ -147,6 +147,7 @@ files! {
     select_subqueries,
     select_subqueries_further_out,
     select_subqueries_in_groups,
+    select_subqueries_in_joins,
     select_unknown,
     select_using,
     select_varying_values,

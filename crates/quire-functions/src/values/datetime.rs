@@ -265,7 +265,9 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &Home<'_>) -> Resul
         Said::Moment(Moment { days, time, east }) => (days, time, east),
     };
     let out_of_range = || ValueError::new("22008", format!("timestamp out of range: \"{text}\""));
-    let days = days.filter(|days| *days >= FIRST_DAY).ok_or_else(out_of_range)?;
+    // The first moment is one of UTC: west of there it is on the day before.
+    let first_day = if ty == SqlType::Timestamptz { FIRST_DAY - 1 } else { FIRST_DAY };
+    let days = days.filter(|days| *days >= first_day).ok_or_else(out_of_range)?;
     let local = days.checked_mul(DAY_MICROS).and_then(|d| d.checked_add(time)).filter(|at| !is_infinite(*at)).ok_or_else(out_of_range)?;
     if ty != SqlType::Timestamptz {
         return Ok(local);
@@ -277,7 +279,7 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &Home<'_>) -> Resul
             Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)
         }
     };
-    local.checked_sub(east * MICROS).ok_or_else(out_of_range)
+    local.checked_sub(east * MICROS).filter(|at| *at >= FIRST_DAY * DAY_MICROS).ok_or_else(out_of_range)
 }
 
 /// Microseconds since midnight.

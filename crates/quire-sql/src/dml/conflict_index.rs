@@ -37,7 +37,10 @@ fn key_text(table: &TableDef, part: &KeyPart) -> Option<String> {
 
 /// An expression as PostgreSQL writes it back: alike for all ways to write it.
 fn plain_text(table: &TableDef, expr: &Expr) -> String {
-    deparse::check(table, &expr.to_string(), false)
+    match expr {
+        Expr::Nested(inner) => plain_text(table, inner),
+        expr => deparse::check(table, &expr.to_string(), false),
+    }
 }
 
 /// Whether a predicate is true wherever the condition is.

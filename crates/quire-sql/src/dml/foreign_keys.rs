@@ -282,7 +282,7 @@ pub(crate) fn parent_key(parent: &TableDef, referenced: &[ColumnId], keys: &Reco
 
 /// A key as the column that points at it has it: of some types the staged rows have only the text, which is compared otherwise.
 fn of_type(key: Expr, ty: SqlType) -> Expr {
-    if ty.goes_by_note() || matches!(ty, SqlType::Enum(_)) { typed_cast(key, ty) } else { key }
+    if ty.goes_by_note() || matches!(ty, SqlType::Enum(_) | SqlType::Composite(_)) { typed_cast(key, ty) } else { key }
 }
 
 fn old_name(position: usize) -> String {

@@ -20,10 +20,11 @@ use quire_types::{SqlType, TypeId};
 use crate::names::resolver::Resolver;
 use crate::names::rows_in_changes::returned;
 use crate::names::whole_rows::name_of;
+use crate::postgres::relations;
 use crate::syntax::ast::{call, constraint, constraint_mut};
 use crate::syntax::column_names::item_name;
 use crate::syntax::function_forms::all_of;
-use crate::syntax::identifiers::fold;
+use crate::syntax::identifiers::{fold, split};
 use crate::syntax::set_returning::has_one_column;
 
 /// Writes such joins out in all queries of a statement whose relations have their schemas.
@@ -220,6 +221,11 @@ impl Written<'_> {
     }
 
     fn of_catalog(&self, name: &ObjectName) -> Option<Vec<String>> {
+        if let Ok((Some(schema), relation)) = split(name)
+            && let Some(relation) = relations::find(&schema, &relation)
+        {
+            return Some(relation.columns.iter().map(|column| column.name.to_string()).collect());
+        }
         if let Some(table) = self.resolver.find_table(name).ok()? {
             return Some(table.columns.iter().map(|column| column.name.clone()).collect());
         }

@@ -29,6 +29,7 @@ mod infinite_parts;
 pub(crate) mod inherited_rows;
 pub(crate) mod intersect_except_all;
 pub(crate) mod interval_keys;
+mod joined_subqueries;
 pub(crate) mod jsonb_operators;
 pub(crate) mod lateral_projections;
 pub(crate) mod locking_clauses;

@@ -21,7 +21,7 @@ use quire_optimizer::{contains_node, has_expression};
 
 use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::per_row_subqueries::{State, as_call, calls_below, lateral, lateral_subquery};
+use crate::planner::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
 use crate::planner::scalar_subqueries::has_a_row;
 use crate::planner::volatile_values::plan_varies;
 
@@ -34,9 +34,8 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
         if let LogicalPlan::Join(join) = &node
             && is_lateral_misread(join)
         {
-            let refused =
-                || sql_error(SqlError::unsupported("LEFT JOIN LATERAL on a condition, with a sub-query that has to run for each row,"));
-            return lateral(join, state)?.map(Transformed::yes).ok_or_else(refused);
+            let refused = || sql_error(SqlError::unsupported("a sub-query in the condition of this LATERAL join"));
+            return lateral_on_condition(join, state)?.map(Transformed::yes).ok_or_else(refused);
         }
         let is_filter = matches!(node, LogicalPlan::Filter(_));
         let certain = rewritten(node, |expr, around| match expr {

@@ -49,7 +49,8 @@ use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of};
 use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
 use crate::planner::{
-    infinite_parts, interval_keys, not_decorrelated, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
+    infinite_parts, interval_keys, joined_subqueries, not_decorrelated, row_in_lists, time_zone_casts, type_coercion, untyped_literals,
+    volatile_values,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -158,7 +159,7 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
     plan.project(columns.iter().cloned().chain(calls))?.filter(predicate.data)?.project(columns)?.build()
 }
 
-fn is_call(expr: &Expr) -> bool {
+pub(super) fn is_call(expr: &Expr) -> bool {
     let Expr::ScalarFunction(ScalarFunction { func, .. }) = expr else { return false };
     func.name() == CALL
 }
@@ -219,7 +220,7 @@ pub(crate) async fn physical_plan(
 }
 
 /// As [`SessionState::create_physical_plan`], without an analysis that has been made.
-async fn of_resolved(session: &SessionState, plan: &LogicalPlan) -> Result<(Arc<dyn ExecutionPlan>, LogicalPlan)> {
+pub(super) async fn of_resolved(session: &SessionState, plan: &LogicalPlan) -> Result<(Arc<dyn ExecutionPlan>, LogicalPlan)> {
     let optimized = session.optimizer().optimize(plan.clone(), session, |_, _| {})?;
     let physical = of_optimized(session, &optimized).await?;
     Ok((physical, optimized))
@@ -323,6 +324,29 @@ pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>>
     where_true(plan, filter)?.build().map(Some)
 }
 
+/// Likewise of `LEFT JOIN LATERAL (…) ON condition`, where the planner has no join for it: the condition goes into the subquery.
+pub(crate) fn lateral_on_condition(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
+    let Some((subquery, alias)) = lateral_subquery(join).filter(|_| join.join_type == JoinType::Left) else { return lateral(join, state) };
+    let equal = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
+    let Some(condition) = conjunction(equal.chain(join.filter.clone())).filter(|condition| !expr_has_subquery(condition, &|_| true)) else {
+        return lateral(join, state);
+    };
+    let inner = subquery.subquery.schema().columns();
+    let condition = condition.transform_up(|expr| {
+        let Expr::Column(column) = expr else { return Ok(Transformed::no(expr)) };
+        Ok(Transformed::yes(match join.right.schema().maybe_index_of_column(&column) {
+            Some(at) => Expr::Column(inner[at].clone()),
+            None => Expr::OuterReferenceColumn(join.left.schema().qualified_field_from_column(&column)?.1.clone(), column),
+        }))
+    })?;
+    let rows = LogicalPlan::Filter(Filter::try_new(condition.data, subquery.subquery.clone())?);
+    let mut right = LogicalPlan::Subquery(subquery.with_plan(Arc::new(rows)));
+    if let Some(alias) = alias {
+        right = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(right), alias.clone())?);
+    }
+    lateral(&Join { right: Arc::new(right), on: vec![], filter: None, ..join.clone() }, state)
+}
+
 fn where_true(plan: LogicalPlanBuilder, filter: Option<&Expr>) -> Result<LogicalPlanBuilder> {
     match filter {
         Some(filter) => plan.filter(filter.clone()),
@@ -332,7 +356,7 @@ fn where_true(plan: LogicalPlanBuilder, filter: Option<&Expr>) -> Result<Logical
 
 fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Join(join) = &node
-        && let Some(plan) = lateral(join, state)?
+        && let Some(plan) = if in_conditions { lateral_on_condition(join, state)? } else { lateral(join, state)? }
     {
         return Ok(Transformed::yes(plan));
     }
@@ -605,12 +629,22 @@ impl Apply {
     fn answers(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
         async move {
             let gone = || DataFusionError::Internal("the session of this query is gone".into());
-            let session = self.state.upgrade().ok_or_else(gone)?.read().clone();
+            let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
+            // Only so do functions get the session's time zone and types.
+            session.mark_start_execution();
             let arrays = args.args.iter().map(|a| a.to_array(args.number_rows)).collect::<Result<Vec<_>>>()?;
             let (wanted, arrays) =
                 arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
             let wanted = as_int32_array(wanted)?;
             let is_same_each_time = !volatile_values::plan_varies(&self.plan)?;
+            if self.kind == Kind::Value
+                && is_same_each_time
+                && wanted.values().iter().all(|wanted| *wanted == WANTED)
+                && reads_catalog(&self.plan)?
+                && let Some(values) = joined_subqueries::values(&session, &self.plan, &outer_references(&self.plan)?, arrays).await?
+            {
+                return Ok(ColumnarValue::Array(cast(&values, self.returns.data_type())?));
+            }
             let mut known: HashMap<Vec<ScalarValue>, ScalarValue> = HashMap::new();
             let mut runs: Option<SubqueryRuns> = None;
             let mut out = Vec::with_capacity(args.number_rows);

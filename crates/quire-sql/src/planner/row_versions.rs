@@ -4,11 +4,11 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Select, SelectItem, Statement, TableFactor, Visitor};
-use quire_syntax::{Visit, visit_expressions, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Select, SelectItem, Statement, TableFactor, Visitor, VisitorMut};
+use quire_syntax::{Visit, VisitMut, visit_expressions};
 use quire_types::Catalog;
 
-use crate::planner::system_columns::ROW_PLACE;
+use crate::planner::system_columns::{ROW_PLACE, called};
 use crate::syntax::ast::call;
 use crate::syntax::column_names::shown;
 use crate::syntax::identifiers::fold;
@@ -22,20 +22,87 @@ pub(crate) fn rewrite(statement: &mut Statement, catalog: impl Fn() -> Arc<Catal
     for (column, function) in COLUMNS {
         let is_named =
             visit_expressions(statement, |expr| if names(expr, column) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
-        if is_named.is_continue() || statement.visit(&mut Defined { column, catalog: &catalog() }).is_break() {
+        if is_named.is_continue() || Visit::visit(&*statement, &mut Defined { column, catalog: &catalog() }).is_break() {
             continue;
         }
-        let _: ControlFlow<()> = visit_expressions_mut(statement, |expr| {
-            if names(expr, column) {
-                let mut parts = if let Expr::CompoundIdentifier(parts) = expr { parts.clone() } else { vec![] };
-                parts.pop();
-                let place = Ident::new(ROW_PLACE);
-                let place =
-                    if parts.is_empty() { Expr::Identifier(place) } else { Expr::CompoundIdentifier([parts, vec![place]].concat()) };
-                *expr = call(function, vec![place]);
+        let _: ControlFlow<()> = VisitMut::visit(statement, &mut Calls { column, function, relations: vec![] });
+    }
+}
+
+struct Calls {
+    column: &'static str,
+    function: &'static str,
+    /// Of the queries under way, innermost last: what their relations are called, and whether each is a table.
+    relations: Vec<Vec<(String, bool)>>,
+}
+
+impl Calls {
+    /// Whether the column, named so, is a table's: of a subquery it is a result.
+    fn is_of_table(&self, qualifier: Option<&Ident>) -> bool {
+        let mut around = self.relations.iter().rev();
+        match qualifier.map(fold) {
+            Some(name) => around.flatten().find(|(own, _)| *own == name).is_none_or(|(_, is_table)| *is_table),
+            None => around.find(|own| !own.is_empty()).is_none_or(|own| own.iter().any(|(_, is_table)| *is_table)),
+        }
+    }
+
+    fn enter(&mut self, select: Option<&Select>) {
+        let factors = select
+            .iter()
+            .flat_map(|select| &select.from)
+            .flat_map(|from| std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation)));
+        // Names of WITH queries have no schema.
+        let is_result = |factor: &TableFactor| match factor {
+            TableFactor::Table { name, .. } => name.0.len() == 1,
+            other => matches!(other, TableFactor::Derived { .. }),
+        };
+        self.relations.push(factors.map(|factor| (called(factor).map(fold).unwrap_or_default(), !is_result(factor))).collect());
+    }
+}
+
+impl VisitorMut for Calls {
+    type Break = ();
+
+    // For its ORDER BY.
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        self.enter(query.body.as_select());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
+        self.relations.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.enter(Some(select));
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && names(expr, self.column)
+            {
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::new(self.column) };
             }
-            ControlFlow::Continue(())
-        });
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, _: &mut Select) -> ControlFlow<()> {
+        self.relations.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if !names(expr, self.column) {
+            return ControlFlow::Continue(());
+        }
+        let mut parts = if let Expr::CompoundIdentifier(parts) = expr { parts.clone() } else { vec![] };
+        parts.pop();
+        if self.is_of_table(parts.last()) {
+            let place = Ident::new(ROW_PLACE);
+            let place = if parts.is_empty() { Expr::Identifier(place) } else { Expr::CompoundIdentifier([parts, vec![place]].concat()) };
+            *expr = call(self.function, vec![place]);
+        }
+        ControlFlow::Continue(())
     }
 }
 

@@ -1,17 +1,21 @@
 //! Sub-queries in ORDER BY, in the ON of a join, in keys of groups, and in FILTER and ORDER BY of aggregates and windows.
 //!
 //! The planner takes those that read columns of the query around them in a select list and in WHERE only. So what rows are ordered or grouped by
-//! becomes a column below, and the condition of an inner join one above it.
+//! becomes a column below, and the condition of an inner join one above it. In that of an outer join, a sub-query that reads one
+//! side goes to that side.
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchemaRef, JoinType, Result};
+use datafusion::common::{Column, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::logical_plan::{Aggregate, Window};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
 use quire_optimizer::contains_node;
+
+use crate::planner::node_expressions::subquery_of;
+use crate::planner::per_row_subqueries::lateral_subquery;
 
 /// What the columns are called that a sort is by.
 const KEY: &str = "quire:key_";
@@ -24,6 +28,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let changed = plan.transform_up_with_subqueries(|node| match node {
         node if !is_to_move(&node) => Ok(Transformed::no(node)),
         LogicalPlan::Sort(sort) => by_columns(sort).map(Transformed::yes),
+        LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join).map(Transformed::yes),
         LogicalPlan::Join(join) => conditions_above(join).map(Transformed::yes),
         LogicalPlan::Aggregate(aggregate) => grouped(aggregate).map(Transformed::yes),
         LogicalPlan::Window(window) => windows(window).map(Transformed::yes),
@@ -35,6 +40,10 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn is_to_move(node: &LogicalPlan) -> bool {
     match node {
         LogicalPlan::Sort(sort) => sort.expr.iter().any(|key| has_subquery(&key.expr)),
+        LogicalPlan::Join(join) if join.join_type.is_outer() => {
+            let has_one = |filter: &Expr| filter.exists(|expr| Ok(needs_a_side(expr))).unwrap_or(false);
+            lateral_subquery(join).is_none() && join.filter.as_ref().is_some_and(has_one)
+        }
         LogicalPlan::Join(join) => join.join_type == JoinType::Inner && join.filter.as_ref().is_some_and(has_subquery),
         LogicalPlan::Aggregate(aggregate) => {
             aggregate.group_expr.iter().any(has_subquery) || aggregate.aggr_expr.iter().any(has_subquery_beside)
@@ -52,12 +61,18 @@ fn has_subquery(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(is_subquery(expr))).unwrap_or(false)
 }
 
-/// Whether an aggregate with a FILTER or an ORDER BY has one. The arguments of others are for the planner.
+/// Whether it is a sub-query that the planner takes in no join's condition: any but a value that is the same for all rows.
+fn needs_a_side(expr: &Expr) -> bool {
+    is_subquery(expr) && !matches!(expr, Expr::ScalarSubquery(subquery) if subquery.outer_ref_columns.is_empty())
+}
+
+/// Whether an aggregate with a FILTER or an ORDER BY has one, or another has EXISTS or IN. Values in the arguments of others are for the planner.
 fn has_subquery_beside(expr: &Expr) -> bool {
     let is_beside = |expr: &Expr| match expr {
         Expr::AggregateFunction(AggregateFunction { params, .. }) => {
             (params.filter.is_some() || !params.order_by.is_empty()) && has_subquery(expr)
         }
+        Expr::Exists(_) | Expr::InSubquery(_) => true,
         _ => false,
     };
     expr.exists(|expr| Ok(is_beside(expr))).unwrap_or(false)
@@ -148,4 +163,49 @@ fn conditions_above(mut join: Join) -> Result<LogicalPlan> {
         Some(condition) => plan.filter(condition)?.build(),
         None => plan.build(),
     }
+}
+
+/// An outer join whose sub-queries are on its sides. One that reads both stays where it is.
+fn conditions_below(join: Join) -> Result<LogicalPlan> {
+    let Join { left, right, on, filter, join_type, join_constraint, schema, null_equality, null_aware } = join;
+    let reads = |expr: &Expr, side: &DFSchemaRef| columns_read(expr).map_or(true, |read| read.iter().any(|column| side.has_column(column)));
+    let schemas = [left.schema().clone(), right.schema().clone()];
+    let mut sides = [left, right];
+    // Rows that have no partner are dropped on this side, so a condition on it alone is a filter.
+    let filtered = [JoinType::Right, JoinType::Left].iter().position(|kind| *kind == join_type);
+    let mut made: [Vec<Expr>; 2] = Default::default();
+    let mut conditions = vec![];
+    for condition in filter.map(split_conjunction_owned).unwrap_or_default() {
+        if let Some(side) = filtered.filter(|side| has_subquery(&condition) && !reads(&condition, &schemas[1 - side])) {
+            sides[side] = Arc::new(LogicalPlanBuilder::from(sides[side].clone()).filter(condition)?.build()?);
+            continue;
+        }
+        let condition = condition.transform_down(|expr| {
+            let side = [0, 1].into_iter().find(|side| needs_a_side(&expr) && !reads(&expr, &schemas[1 - side]));
+            let Some(side) = side else { return Ok(Transformed::no(expr)) };
+            let name = format!("{KEY}{side}_{}", made[side].len());
+            made[side].push(expr.alias(&name));
+            Ok(Transformed::new(Expr::Column(Column::new_unqualified(name)), true, TreeNodeRecursion::Jump))
+        })?;
+        conditions.push(condition.data);
+    }
+    for (side, made) in sides.iter_mut().zip(made).filter(|(_, made)| !made.is_empty()) {
+        let columns = side.schema().columns().into_iter().map(Expr::Column).chain(made);
+        *side = Arc::new(LogicalPlanBuilder::from(side.clone()).project(columns)?.build()?);
+    }
+    let [left, right] = sides;
+    let join = Join::try_new(left, right, on, conjunction(conditions), join_type, join_constraint, null_equality, null_aware)?;
+    LogicalPlanBuilder::from(LogicalPlan::Join(join)).project(schema.columns().into_iter().map(Expr::Column))?.build()
+}
+
+/// The columns that an expression reads, itself or in its sub-queries.
+fn columns_read(expr: &Expr) -> Result<Vec<Column>> {
+    let mut found: Vec<Column> = expr.column_refs().into_iter().cloned().collect();
+    expr.apply(|expr| {
+        let subquery = if let Expr::SetComparison(compared) = expr { Some(&compared.subquery) } else { subquery_of(expr) };
+        let outer = subquery.iter().flat_map(|subquery| &subquery.outer_ref_columns);
+        found.extend(outer.filter_map(|outer| if let Expr::OuterReferenceColumn(_, column) = outer { Some(column.clone()) } else { None }));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
 }

@@ -4,8 +4,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    ExceptSelectItem, Expr, Ident, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias, TableFactor,
-    TableWithJoins, VisitorMut,
+    ExceptSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias,
+    TableFactor, TableWithJoins, VisitorMut,
 };
 use quire_syntax::{VisitMut, visit_expressions};
 
@@ -69,19 +69,36 @@ fn own_expressions(query: &Query) -> bool {
         || matches!(query.body.as_ref(), SetExpr::Select(select) if named(visit_expressions(select.as_ref(), look)))
 }
 
+/// A relation of FROM: what it is called, and whether it has the columns.
+type Named = (Option<Ident>, bool);
+
 /// Its tables have the columns then, which a wildcard does not show.
 fn with_columns(select: &mut Select) {
-    let mut has_some = false;
-    for from in &mut select.from {
-        has_some |= in_joins(from);
-    }
-    if !has_some {
+    let mut relations = vec![];
+    select.from.iter_mut().for_each(|from| in_joins(from, &mut relations));
+    let count = relations.iter().filter(|(_, has_them)| *has_them).count();
+    if count == 0 {
         return;
     }
+    // The planner leaves out of `*` only what one relation has.
+    if let Some(names) = relations.iter().map(|(name, _)| name.clone()).collect::<Option<Vec<Ident>>>().filter(|_| count > 1) {
+        let of_one = |name: &Ident| SelectItemQualifiedWildcardKind::ObjectName(ObjectName::from(vec![name.clone()]));
+        let items = select.projection.drain(..).flat_map(|item| match item {
+            SelectItem::Wildcard(options) => {
+                names.iter().map(|name| SelectItem::QualifiedWildcard(of_one(name), options.clone())).collect()
+            }
+            item => vec![item],
+        });
+        select.projection = items.collect();
+    }
+    let lacks_them = |name: &ObjectName| {
+        let name = name.0.last().and_then(|part| part.as_ident()).map(fold);
+        relations.iter().any(|(own, has_them)| !has_them && own.as_ref().map(fold) == name)
+    };
     for item in &mut select.projection {
         let options = match item {
             SelectItem::Wildcard(options) => options,
-            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(_), options) => options,
+            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) if !lacks_them(name) => options,
             _ => continue,
         };
         let [first_element, second] = [TABLE_OID, ROW_PLACE].map(|name| Ident::with_quote('"', name));
@@ -92,22 +109,32 @@ fn with_columns(select: &mut Select) {
     }
 }
 
-fn in_joins(from: &mut TableWithJoins) -> bool {
-    let mut has_some = in_factor(&mut from.relation);
-    for join in &mut from.joins {
-        has_some |= in_factor(&mut join.relation);
-    }
-    has_some
+fn in_joins(from: &mut TableWithJoins, relations: &mut Vec<Named>) {
+    in_factor(&mut from.relation, relations);
+    from.joins.iter_mut().for_each(|join| in_factor(&mut join.relation, relations));
 }
 
-fn in_factor(factor: &mut TableFactor) -> bool {
-    match factor {
-        TableFactor::NestedJoin { table_with_joins, .. } => in_joins(table_with_joins),
+fn in_factor(factor: &mut TableFactor, relations: &mut Vec<Named>) {
+    let has_them = match factor {
+        TableFactor::NestedJoin { table_with_joins, .. } => return in_joins(table_with_joins, relations),
         TableFactor::Table { args: None, .. } => {
             let only = is_only(factor);
             rename(factor, only, true)
         }
         _ => false,
+    };
+    relations.push((called(factor).cloned(), has_them));
+}
+
+/// What a query calls a relation.
+pub(super) fn called(factor: &TableFactor) -> Option<&Ident> {
+    match factor {
+        TableFactor::Table { name, alias: None, .. } => name.0.last()?.as_ident(),
+        TableFactor::Table { alias, .. }
+        | TableFactor::Derived { alias, .. }
+        | TableFactor::Function { alias, .. }
+        | TableFactor::UNNEST { alias, .. } => alias.as_ref().map(|alias| &alias.name),
+        _ => None,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
 
 /// Field metadata: the catalog's own type of a column, where Arrow's does not say it (`oid`, `name`, `char`, `int2vector`, …).
 pub(crate) const FIELD_CATALOG_TYPE: &str = "quire.catalog_type";
@@ -54,6 +54,7 @@ fn arrow_type(name: &str) -> DataType {
         "int8" => DataType::Int64,
         "float4" => DataType::Float32,
         "float8" => DataType::Float64,
+        "interval" => DataType::Interval(IntervalUnit::MonthDayNano),
         "timestamptz" => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
         _ => match name.strip_prefix('_') {
             Some(item) => list(arrow_type(item)),

@@ -29,6 +29,7 @@ pub(crate) mod identifiers;
 pub(crate) mod in_lists;
 pub(crate) mod index_names;
 pub(crate) mod inserted_values;
+pub(crate) mod lateral_joins;
 pub(crate) mod lead_defaults;
 pub(crate) mod long_lists;
 pub(crate) mod long_names;

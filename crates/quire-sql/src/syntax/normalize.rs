@@ -24,8 +24,8 @@ use crate::syntax::in_lists::{among_constants, rows_among, whether_among};
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
-    aggregates, array_forms, function_forms, grouping, lead_defaults, named_windows, names_beside_rows, object_ids, operator_forms, outer_columns,
-    queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
+    aggregates, array_forms, function_forms, grouping, lateral_joins, lead_defaults, named_windows, names_beside_rows, object_ids,
+    operator_forms, outer_columns, queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
 };
 use crate::values::{Field, Fields, Home, interval_within};
 
@@ -72,6 +72,7 @@ impl VisitorMut for Rewriter {
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         with_ties(query);
         outer_columns::name_in_order(query);
+        grouping::name_sorted_constants(query);
         // Before their expressions change.
         subquery_keys::name_apart(query);
         names_beside_rows::tell_apart(query);
@@ -176,6 +177,7 @@ impl Rewriter {
             relation(&mut from.relation)?;
             from.joins.iter_mut().try_for_each(|join| relation(&mut join.relation))?;
         }
+        lateral_joins::with_those_before(select);
         Ok(())
     }
 }

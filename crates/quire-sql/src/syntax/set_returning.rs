@@ -421,8 +421,7 @@ fn arrays_beside(factor: &TableFactor, ordinality: bool) -> Option<TableFactor> 
         }
         _ => return None,
     };
-    let is_constant = |array: &Expr| is_constant(&FunctionArg::Unnamed(FunctionArgExpr::Expr(array.clone())));
-    let is_lateral = !arrays.iter().all(is_constant);
+    let is_lateral = !arrays.iter().all(is_constant_value);
     let are_different = || arrays.iter().map(ToString::to_string).collect::<HashSet<_>>().len() == arrays.len();
     let is_numbered = ordinality && arrays.len() > 1;
     if arrays.len() < 2 && !ordinality || !is_lateral && !is_numbered && are_different() {
@@ -523,6 +522,10 @@ fn is_constant(argument: &FunctionArg) -> bool {
         _ => ControlFlow::Continue(()),
     });
     found.is_continue()
+}
+
+pub(crate) fn is_constant_value(value: &Expr) -> bool {
+    is_constant(&FunctionArg::Unnamed(FunctionArgExpr::Expr(value.clone())))
 }
 
 /// A function in FROM gives its alias, or its name, to its only column.
