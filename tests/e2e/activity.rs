@@ -163,7 +163,7 @@ async fn others_see_how_far_a_copy_and_an_index_have_come() -> Result<()> {
         )
         .await?;
     let indexes = "SELECT concat_ws(' ', relid::regclass, command, tuples_done, tuples_total) FROM pg_stat_progress_create_index";
-    client.write(&query("CREATE UNIQUE INDEX ON t (slow(a))")).await?;
+    client.write(&query("CREATE UNIQUE INDEX ON t (slow(a)) NULLS NOT DISTINCT")).await?;
     answers(&watcher, indexes, &["t CREATE INDEX 3 3"]).await?;
     ensure!(told(&watcher, "pg_cancel_backend($1)", pid).await?);
     client.until(b'Z').await?;

@@ -140,9 +140,11 @@ impl Reader {
         };
         let Some(order) = order.filter(|_| *values.data_type() == column.ty.arrow()) else { return Ok(false) };
         let ranked = Ranked { values, order, options: first.options };
-        let wanted = last.map_or(Ok(ranked.values.len()), |last| ranked.up_to(&last))?;
         let mut tried = first.rows;
         while tried <= most {
+            // Anew each time: once another partition has found enough rows, the sort's own filter leaves none of the later ones.
+            let last = scan.last_wanted.lock().clone();
+            let wanted = last.map_or(Ok(ranked.values.len()), |last| ranked.up_to(&last))?;
             let bound = ranked.value(tried - 1)?;
             let rows = ranked.up_to(&bound)?.min(wanted);
             if rows > most {

@@ -262,6 +262,8 @@ const RUNNING: &[(&str, &str, &str)] = &[
         "42P10",
         "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
     ),
+    // `t.x`, where t has no x but a column called t.
+    ("cannot access field at argument", "42703", "a column that is named with its relation does not exist"),
     ("negative count not allowed", "22011", "negative substring length not allowed"),
     ("negative substring length", "22011", "negative substring length not allowed"),
     ("field position must not be zero", "22023", "field position must not be zero"),

@@ -239,8 +239,9 @@ fn is_of_planning(error: &DataFusionError) -> bool {
 /// A subquery, or what refers to the query around it, was left over where expressions are to be evaluated.
 fn has_no_join(error: &DataFusionError) -> bool {
     let left_over = |message: &String| {
-        message.starts_with("Physical plan does not support logical expression")
-            && ["Exists(", "InSubquery(", "ScalarSubquery(", "OuterReferenceColumn("].iter().any(|what| message.contains(what))
+        message.starts_with("Physical plan does not support undecorrelated Subquery")
+            || message.starts_with("Physical plan does not support logical expression")
+                && ["Exists(", "InSubquery(", "ScalarSubquery(", "OuterReferenceColumn("].iter().any(|what| message.contains(what))
     };
     matches!(error.find_root(), DataFusionError::NotImplemented(message) if left_over(message))
 }
@@ -453,7 +454,7 @@ fn holds(schemas: &[DFSchemaRef], column: &Column) -> bool {
 }
 
 /// The columns of the query around it that a subquery refers to.
-fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Column)>> {
+pub(super) fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Column)>> {
     let mut found: Vec<(FieldRef, Column)> = vec![];
     let inputs: Vec<DFSchemaRef> = plan.inputs().iter().map(|input| input.schema().clone()).collect();
     plan.apply_expressions(|expr| {

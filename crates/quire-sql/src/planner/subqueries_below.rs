@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort
 use quire_optimizer::contains_node;
 
 use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::lateral_subquery;
+use crate::planner::per_row_subqueries::{lateral_subquery, outer_references};
 
 /// What the columns are called that a sort is by.
 const KEY: &str = "quire:key_";
@@ -203,8 +203,9 @@ fn columns_read(expr: &Expr) -> Result<Vec<Column>> {
     let mut found: Vec<Column> = expr.column_refs().into_iter().cloned().collect();
     expr.apply(|expr| {
         let subquery = if let Expr::SetComparison(compared) = expr { Some(&compared.subquery) } else { subquery_of(expr) };
-        let outer = subquery.iter().flat_map(|subquery| &subquery.outer_ref_columns);
-        found.extend(outer.filter_map(|outer| if let Expr::OuterReferenceColumn(_, column) = outer { Some(column.clone()) } else { None }));
+        if let Some(subquery) = subquery {
+            found.extend(outer_references(&subquery.subquery)?.into_iter().map(|(_, column)| column));
+        }
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(found)

@@ -56,8 +56,9 @@ macro_rules! dialect {
                 *keyword != Keyword::FOR && POSTGRES.is_column_alias(keyword, parser)
             }
 
+            /// What fails to be read behind another word is read again with that word as a name, and so twice for each such word around it.
             fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
-                POSTGRES.is_reserved_for_identifier(keyword)
+                matches!(keyword, Keyword::NOT | Keyword::CASE | Keyword::CAST) || POSTGRES.is_reserved_for_identifier(keyword)
             }
 
             fn is_custom_operator_part(&self, ch: char) -> bool {

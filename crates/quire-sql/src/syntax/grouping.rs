@@ -1,13 +1,10 @@
 //! What DISTINCT ON, GROUP BY and ORDER BY name, in forms that the planner knows.
 
-use std::ops::ControlFlow;
-
 use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr};
-use quire_syntax::visit_expressions;
 
 use crate::SqlError;
 use crate::syntax::casts::integer_literal;
-use crate::syntax::column_names::{item_name, marked};
+use crate::syntax::column_names::{is_column, item_name, marked};
 
 /// The item that a position means, as ORDER BY counts them.
 enum At<'a> {
@@ -27,23 +24,18 @@ fn at(position: i32, items: &[SelectItem]) -> At<'_> {
     }
 }
 
-/// `SELECT 1 … GROUP BY x ORDER BY 1`: the planner finds a constant that is sorted by only under a name.
-pub(crate) fn name_sorted_constants(query: &mut Query) {
+/// `SELECT 1 … GROUP BY x ORDER BY 1`: the planner finds what is computed and sorted by only under a name.
+pub(crate) fn name_sorted_items(query: &mut Query) {
     let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) = (query.body.as_mut(), &query.order_by)
     else {
         return;
     };
     for position in keys.iter().filter_map(|key| integer_literal(&key.expr)) {
         let At::Item(item @ SelectItem::UnnamedExpr(expr)) = at(position, &select.projection) else { continue };
-        let Some(name) = item_name(item).filter(|_| is_constant(expr)) else { continue };
+        let Some(name) = item_name(item).filter(|_| !is_column(expr)) else { continue };
         let index = position as usize - 1;
         select.projection[index] = SelectItem::ExprWithAlias { expr: expr.clone(), alias: marked(&name, index) };
     }
-}
-
-fn is_constant(expr: &Expr) -> bool {
-    let is_read = |expr: &Expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Function(_));
-    visit_expressions(expr, |expr| if is_read(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_continue()
 }
 
 /// `DISTINCT ON (1)` means the first item. What is there twice, by whatever name, the planner would look for twice.

@@ -72,7 +72,7 @@ impl VisitorMut for Rewriter {
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         with_ties(query);
         outer_columns::name_in_order(query);
-        grouping::name_sorted_constants(query);
+        grouping::name_sorted_items(query);
         // Before their expressions change.
         subquery_keys::name_apart(query);
         names_beside_rows::tell_apart(query);
@@ -115,7 +115,7 @@ impl VisitorMut for Rewriter {
             operator_forms::unqualify(op);
         }
         balance(expr);
-        match function_forms::distinct_rows(expr) {
+        match has_a_column(expr).and_then(|()| function_forms::distinct_rows(expr)) {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => ControlFlow::Break(error),
         }
@@ -283,6 +283,24 @@ fn least_integer(expr: &mut Expr) {
 fn typed_arguments(name: &str) -> Option<usize> {
     let is_among = |names: &[&str]| names.iter().any(|known| name.eq_ignore_ascii_case(known));
     if is_among(&POLYMORPHIC) { Some(usize::MAX) } else { is_among(&SHIFTING).then_some(1) }
+}
+
+/// 42601 for `(SELECT FROM t)` where a value is asked for.
+fn has_a_column(expr: &Expr) -> Result<(), SqlError> {
+    let (subquery, message) = match expr {
+        Expr::Subquery(subquery) => (subquery, "subquery must return only one column"),
+        Expr::InSubquery { subquery, .. } => (subquery, "subquery has too few columns"),
+        _ => return Ok(()),
+    };
+    let mut body = subquery.body.as_ref();
+    loop {
+        body = match body {
+            SetExpr::Query(query) => &query.body,
+            SetExpr::SetOperation { left, .. } => left,
+            SetExpr::Select(select) if select.projection.is_empty() => return Err(SqlError::syntax(message)),
+            _ => return Ok(()),
+        };
+    }
 }
 
 /// `EXISTS (SELECT * …)` asks for no column: of two with one name the planner's join might read the wrong one.

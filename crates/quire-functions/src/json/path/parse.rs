@@ -181,9 +181,16 @@ impl Parser<'_> {
 
     fn operations(&mut self, ops: &[(&str, Arithmetic)], operand: fn(&mut Self) -> Parsed) -> Parsed {
         let mut left = operand(self)?;
-        while !left.is_condition() {
+        // It is written back with each operation in parentheses, and must be read again.
+        for depth in self.depth.. {
+            if left.is_condition() {
+                break;
+            }
             let found = ops.iter().find(|(symbol, _)| matches!(&self.token, Token::Symbol(found) if found == symbol));
             let Some((_, op)) = found else { break };
+            if depth + 1 >= DEPTH_MAX {
+                return Err(self.lexer.error("memory exhausted"));
+            }
             self.advance()?;
             let right = operand(self)?;
             if right.is_condition() {
