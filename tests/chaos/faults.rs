@@ -103,6 +103,7 @@ impl World {
                 // Nor does a start need it.
                 cluster.storage(node).kill9()?;
                 cluster.storage(node).start()?;
+                cluster.storage(node).ready().await?;
                 tally.wait_for(u64::MAX, hangs).await;
                 std::fs::remove_file(&objects)?;
                 std::fs::rename(&away, &objects)?;

@@ -38,6 +38,11 @@ impl Local {
         Ok(Local { root: Arc::from(root) })
     }
 
+    /// Opens a directory without a look at it. It is made when something is put.
+    pub(crate) fn open_unseen(path: &str) -> Result<Local, ObjectError> {
+        Ok(Local { root: Arc::from(root(path)?) })
+    }
+
     /// Opens a directory that is there already, and makes nothing in it before something is put.
     pub(crate) fn open_existing(path: &str) -> Result<Local, ObjectError> {
         let root = root(path)?;

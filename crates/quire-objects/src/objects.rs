@@ -68,6 +68,11 @@ impl Objects {
         Objects::with(url, Local::open_existing)
     }
 
+    /// The same for a store that may be away at the moment: a directory is looked at no more than a bucket is.
+    pub fn open_unseen(url: &str) -> Result<Objects, ObjectError> {
+        Objects::with(url, Local::open_unseen)
+    }
+
     fn with(url: &str, open_local: fn(&str) -> Result<Local, ObjectError>) -> Result<Objects, ObjectError> {
         let shown = without_secrets(url);
         let backend = match url.split_once("://") {

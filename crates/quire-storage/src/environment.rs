@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_link::{Guard, Trust};
-use quire_objects::Objects;
+use quire_objects::{ObjectError, Objects};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 use tonic::transport::Server;
@@ -31,9 +31,25 @@ impl Surroundings {
         Ok(Surroundings {
             port: port.map_err(|error| StorageError::Listen { address: options.listen.to_string(), error })?,
             reach: Reach::over_network(options.trust.clone()),
-            objects: Objects::open(&options.object_store).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
+            objects: objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
             space: Arc::new(Space::of_disk(options.data_dir.clone())),
         })
+    }
+}
+
+/// A directory that cannot be made is a mistake at a node's first start. Later it is a store that is away, and commits do not need it.
+fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
+    let has_run = || {
+        std::fs::read_dir(&options.data_dir)
+            .is_ok_and(|mut entries| entries.any(|entry| entry.is_ok_and(|entry| entry.file_name() != "lost+found")))
+    };
+    match Objects::open(&options.object_store) {
+        Err(error) if has_run() => {
+            let objects = Objects::open_unseen(&options.object_store)?;
+            tracing::warn!(%error, "this node starts without the object store");
+            Ok(objects)
+        }
+        opened => opened,
     }
 }
 
