@@ -64,11 +64,12 @@ async fn an_index_finds_the_first_rows_in_its_order() -> Result<()> {
         let fill = format!("INSERT INTO scores SELECT i, i * 7919 % 60000 FROM generate_series({first}, {first} + 19999) AS s(i)");
         client.batch_execute(&fill).await?;
     }
+    // Each of three row groups gives the rows that are wanted, and may try once more with four times as many.
     for (order, index, most) in [
-        ("ORDER BY points LIMIT 10", "by_points", 600),
-        ("ORDER BY points DESC, id LIMIT 10 OFFSET 10", "by_points", 600),
-        ("WHERE id % 3 = 0 ORDER BY points LIMIT 10", "by_points", 2000),
-        ("ORDER BY id DESC LIMIT 10", "scores_pkey", 600),
+        ("ORDER BY points LIMIT 10", "by_points", 150),
+        ("ORDER BY points DESC, id LIMIT 10 OFFSET 10", "by_points", 300),
+        ("WHERE id % 3 = 0 ORDER BY points LIMIT 10", "by_points", 500),
+        ("ORDER BY id DESC LIMIT 10", "scores_pkey", 150),
     ] {
         let run = plan(&client, &format!("EXPLAIN ANALYZE SELECT id FROM scores {order}")).await?;
         ensure!(run.contains(&format!("Index Scan using {index} on")) && counted(&run, "rows_scanned")? <= most, "{order}: {run}");
