@@ -4,6 +4,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass, field
 from statistics import median
 from typing import Any
@@ -87,7 +88,8 @@ def run_once(system: System, case: Case, statements: list[str]) -> Run:
 
 def end_ms(system: System, statements: list[str], worst: int, after: float, by_time_out: bool) -> float | None:
     """How long the statement of that number goes on after it is to end; None when it was over before."""
-    with system.connect() as session:
+    # Closed, not committed: a statement that was over in time leaves no rows to the next case.
+    with closing(system.connect()) as session:
         run_on(session, statements[:worst])
         if by_time_out:
             session.execute(f"SET statement_timeout = {round(1000 * after)}")
