@@ -31,8 +31,10 @@ impl Level {
     /// geometric types, `oid`, `name` and `"char"`, and of times with fewer digits; domains in composite types, ranges that users define. Functions,
     /// triggers, views WITH CHECK OPTION, schemas under other names. Partitions and inheritance.
     pub const FIFTH: Level = Level(5);
+    /// Columns of `regclass` and its kind.
+    pub const SIXTH: Level = Level(6);
     /// The newest that this version knows.
-    pub const NEWEST: Level = Level::FIFTH;
+    pub const NEWEST: Level = Level::SIXTH;
 
     /// The level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {
@@ -157,6 +159,7 @@ impl Level {
             SqlType::Enum(_) => Level::THIRD,
             SqlType::Composite(_) => Level::FOURTH,
             SqlType::Figure(_) | SqlType::Oid | SqlType::Tid | SqlType::Name | SqlType::QuotedChar | SqlType::Void => Level::FIFTH,
+            SqlType::Reg(_) => Level::SIXTH,
             _ => Level::FIRST,
         }
     }

@@ -910,7 +910,9 @@ fn tables_with_new_types_wait_for_their_level() {
     let point = SqlType::Figure(Figure::Point);
     let of_user = SqlType::parse_name("range:16500<text>").expect("a range that a user defined");
     let fifth = [point, point.array(), SqlType::Oid, SqlType::Name, SqlType::QuotedChar, of_user].map(|ty| (ty, Level::FIFTH));
-    for (ty, level) in third.into_iter().chain(fourth).chain(fifth) {
+    let class = SqlType::Reg(quire_types::Reg::Class);
+    let sixth = [class, class.array()].map(|ty| (ty, Level::SIXTH));
+    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth) {
         let mut new = table(T, "t");
         new.columns.push(ColumnDef::new(ColumnId(2), "b", ty));
         for change in [CatalogChange::CreateTable(new.clone()), CatalogChange::ReplaceTable(new)] {

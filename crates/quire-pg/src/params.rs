@@ -70,6 +70,9 @@ fn text(ty: WireType, text: &str, home: &Home<'_>) -> Result<ArrayRef, SqlError>
         return Err(SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00"));
     }
     match ty {
+        // What a name stands for is found when the statement runs, and sees what there is.
+        WireType::Scalar(SqlType::Reg(_)) => self::text(WireType::Unknown, text, home),
+        WireType::Array(SqlType::Reg(_)) => self::text(WireType::Names, text, home),
         WireType::Oids => self::text(WireType::Array(SqlType::Int8), text, home),
         WireType::Names => self::text(WireType::Array(SqlType::Text), text, home),
         WireType::Array(item) => Ok(values::parse_text(item.array(), text, home)?),

@@ -26,6 +26,7 @@ pub(crate) struct Results {
 
 impl Results {
     pub(crate) fn new(rows: Rows, formats: Formats, encoding: ClientEncoding) -> Results {
+        let rows = rows.in_formats(formats.are_binary());
         let (tag, columns, style) = ((rows.tag, rows.counted), rows.columns.clone(), rows.style);
         let pieces =
             rows.made_into(move |batches| written(Writer { batches, columns, formats, style, encoding, begun: None, failed: None }));

@@ -41,6 +41,10 @@ impl Formats {
         }))
     }
 
+    pub(crate) fn are_binary(&self) -> &[bool] {
+        &self.0
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
@@ -76,6 +80,7 @@ pub(crate) fn check(batch: &RecordBatch, columns: &[OutputColumn], formats: &For
             SqlType::Timestamptz => matches!(found, DataType::Timestamp(TimeUnit::Microsecond, Some(_))),
             SqlType::Range(_) | SqlType::Multirange(_) => SqlType::of_arrow(found) == Some(ty),
             SqlType::Composite(_) => matches!(found, DataType::Struct(_)),
+            SqlType::Reg(_) => matches!(found, DataType::Int64 | DataType::Utf8View),
             ty => *found == ty.arrow(),
         };
         let fits = match (column.ty, array.data_type()) {

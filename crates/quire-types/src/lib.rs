@@ -34,6 +34,9 @@ pub use digits::Digits;
 
 mod figure;
 pub use figure::Figure;
+
+mod reg;
+pub use reg::Reg;
 mod range;
 pub use range::{RangeOver, is_range, range_bytes, range_column};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 
-use crate::{Digits, Element, Figure, RangeOver, TypeId, is_range};
+use crate::{Digits, Element, Figure, RangeOver, Reg, TypeId, is_range};
 
 /// Metadata key on an Arrow field: the SQL type, in the form [`SqlType::name`] prints, where Arrow cannot tell.
 pub const FIELD_SQL_TYPE: &str = "quire.sql_type";
@@ -127,6 +127,8 @@ pub enum SqlType {
     QuotedChar,
     /// void: what a function gives that gives nothing. Never a column's.
     Void,
+    /// regclass and its kind: an oid that is read and shown as a name
+    Reg(Reg),
 }
 
 impl SqlType {
@@ -159,7 +161,7 @@ impl SqlType {
             SqlType::Bool => DataType::Boolean,
             SqlType::Int2 => DataType::Int16,
             SqlType::Int4 => DataType::Int32,
-            SqlType::Int8 | SqlType::Oid => DataType::Int64,
+            SqlType::Int8 | SqlType::Oid | SqlType::Reg(_) => DataType::Int64,
             SqlType::Float4 => DataType::Float32,
             SqlType::Float8 => DataType::Float64,
             SqlType::Numeric { precision, scale } => DataType::Decimal128(precision, scale),
@@ -246,6 +248,7 @@ impl SqlType {
             SqlType::Array(element) => format!("{}[]", element.ty().name()),
             SqlType::Figure(figure) => figure.name().into(),
             SqlType::Oid => "oid".into(),
+            SqlType::Reg(reg) => reg.name().into(),
             SqlType::Tid => "tid".into(),
             SqlType::Name => "name".into(),
             SqlType::QuotedChar => "\"char\"".into(),
@@ -312,7 +315,9 @@ impl SqlType {
             (name, None) => match (name.strip_prefix(ENUM), name.strip_prefix(COMPOSITE)) {
                 (Some(id), _) => SqlType::Enum(TypeId(id.parse().ok()?)),
                 (_, Some(id)) => SqlType::Composite(TypeId(id.parse().ok()?)),
-                (None, None) => Figure::named(name).map(SqlType::Figure).or_else(|| SqlType::range_named(name))?,
+                (None, None) => (Figure::named(name).map(SqlType::Figure))
+                    .or_else(|| Reg::named(name).map(SqlType::Reg))
+                    .or_else(|| SqlType::range_named(name))?,
             },
             _ => return None,
         })
@@ -417,9 +422,9 @@ impl SqlType {
         self.is_document() || self == SqlType::Citext
     }
 
-    /// Whether an array of such values is to Arrow one of texts, and what makes one has to note whose it is.
+    /// Whether an array of such values is to Arrow one of texts or bigints, and what makes one has to note whose it is.
     pub fn is_noted_in_arrays(self) -> bool {
-        self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_))
+        self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_))
     }
 
     /// Whether values may be equal and be kept in different bytes, or are ordered otherwise than these are, or not at all.
@@ -452,7 +457,7 @@ impl SqlType {
 #[cfg(test)]
 mod tests {
     use super::SqlType;
-    use crate::{Element, Figure, RangeOver, TypeId};
+    use crate::{Element, Figure, RangeOver, Reg, TypeId};
 
     #[test]
     fn every_name_parses_back() {
@@ -509,7 +514,7 @@ mod tests {
         ];
         let figures = Figure::ALL.into_iter().map(SqlType::Figure);
         let ranges = RangeOver::ALL.into_iter().flat_map(|over| [SqlType::Range(over), SqlType::Multirange(over)]);
-        for ty in all.into_iter().chain(ranges).chain(figures).flat_map(|ty| [ty, ty.array()]) {
+        for ty in all.into_iter().chain(ranges).chain(figures).chain(Reg::ALL.map(SqlType::Reg)).flat_map(|ty| [ty, ty.array()]) {
             assert_eq!(SqlType::parse_name(&ty.name()), Some(ty), "{ty:?}");
             assert_eq!(SqlType::parse_stored_name(&ty.stored_name()), Some(ty), "{ty:?}");
             assert_eq!(SqlType::of_field(&ty.field("c", true)), Some(ty), "{ty:?}");

@@ -28,7 +28,7 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
         SqlType::Bool => out.push(array.as_boolean().value(row).into()),
         SqlType::Int2 => out.extend_from_slice(&array.as_primitive::<Int16Type>().value(row).to_be_bytes()),
         SqlType::Int4 => out.extend_from_slice(&array.as_primitive::<Int32Type>().value(row).to_be_bytes()),
-        SqlType::Oid => out.extend_from_slice(&(array.as_primitive::<Int64Type>().value(row) as u32).to_be_bytes()),
+        SqlType::Oid | SqlType::Reg(_) => out.extend_from_slice(&(array.as_primitive::<Int64Type>().value(row) as u32).to_be_bytes()),
         SqlType::Int8 => out.extend_from_slice(&array.as_primitive::<Int64Type>().value(row).to_be_bytes()),
         SqlType::Float4 => out.extend_from_slice(&array.as_primitive::<Float32Type>().value(row).to_be_bytes()),
         SqlType::Float8 => out.extend_from_slice(&array.as_primitive::<Float64Type>().value(row).to_be_bytes()),

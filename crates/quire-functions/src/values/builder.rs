@@ -74,7 +74,7 @@ impl ColumnBuilder {
             SqlType::Bool => Inner::Bool(BooleanBuilder::with_capacity(rows)),
             SqlType::Int2 => Inner::Int2(Int16Builder::with_capacity(rows)),
             SqlType::Int4 => Inner::Int4(Int32Builder::with_capacity(rows)),
-            SqlType::Int8 | SqlType::Oid => Inner::Int8(Int64Builder::with_capacity(rows)),
+            SqlType::Int8 | SqlType::Oid | SqlType::Reg(_) => Inner::Int8(Int64Builder::with_capacity(rows)),
             SqlType::Float4 => Inner::Float4(Float32Builder::with_capacity(rows)),
             SqlType::Float8 => Inner::Float8(Float64Builder::with_capacity(rows)),
             SqlType::Numeric { .. } => Inner::Numeric(Decimal128Builder::with_capacity(rows).with_data_type(ty.arrow())),
@@ -147,6 +147,7 @@ impl ColumnBuilder {
             Inner::Int2(b) => b.append_value(int(ty, text)?.try_into().map_err(|_| ValueError::out_of_range(ty, text))?),
             Inner::Int4(b) => b.append_value(int(ty, text)?.try_into().map_err(|_| ValueError::out_of_range(ty, text))?),
             Inner::Int8(b) if ty == SqlType::Oid => b.append_value(oid(text)?),
+            Inner::Int8(b) if let SqlType::Reg(of) = ty => b.append_value(home.object_oid(of, text)?),
             Inner::Int8(b) => b.append_value(int(ty, text)?),
             Inner::Float4(b) => b.append_value(parse_float(text, ty, f32::NAN)?),
             Inner::Float8(b) => b.append_value(parse_float(text, ty, f64::NAN)?),
@@ -203,7 +204,7 @@ impl ColumnBuilder {
             Inner::Bool(b) => b.append_value(exactly(bytes)? != [0]),
             Inner::Int2(b) => b.append_value(fixed!(i16)),
             Inner::Int4(b) => b.append_value(fixed!(i32)),
-            Inner::Int8(b) if ty == SqlType::Oid => b.append_value(fixed!(u32).into()),
+            Inner::Int8(b) if ty != SqlType::Int8 => b.append_value(fixed!(u32).into()),
             Inner::Int8(b) => b.append_value(fixed!(i64)),
             Inner::Float4(b) => b.append_value(Some(fixed!(f32)).filter(|v| !v.is_nan()).unwrap_or(f32::NAN)),
             Inner::Float8(b) => b.append_value(Some(fixed!(f64)).filter(|v| !v.is_nan()).unwrap_or(f64::NAN)),
@@ -421,7 +422,7 @@ pub(super) fn int(ty: SqlType, text: &str) -> Result<i64, ValueError> {
 }
 
 /// Also the negative number whose 32 bits are the same.
-fn oid(text: &str) -> Result<i64, ValueError> {
+pub(super) fn oid(text: &str) -> Result<i64, ValueError> {
     let number = int(SqlType::Oid, text)?;
     let is_signed = i32::try_from(number).is_ok_and(|number| number < 0);
     let number = if is_signed { number + (1 << 32) } else { number };

@@ -62,7 +62,7 @@ fn family(ty: SqlType) -> Family {
         SqlType::Exact(_) => Family::Number,
         SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => Family::Text,
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => Family::Text,
-        SqlType::Oid => Family::Number,
+        SqlType::Oid | SqlType::Reg(_) => Family::Number,
         SqlType::Figure(figure) => Family::Figure(figure),
         SqlType::Date => Family::Date,
         SqlType::Time => Family::Time,
@@ -156,7 +156,7 @@ pub(crate) fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'
         }
         (Family::Array, _) => cast_items(array, ty, to, home),
         (Family::Bits, Family::Bits) => bits::from_texts(array, to),
-        _ if *array.data_type() == wanted && !matches!(to, SqlType::Exact(Some(_)) | SqlType::Oid) => Ok(array.clone()),
+        _ if *array.data_type() == wanted && !matches!(to, SqlType::Exact(Some(_)) | SqlType::Oid | SqlType::Reg(_)) => Ok(array.clone()),
         (Family::Money, _) => from_text(&money::plain_texts(array), to, home),
         (_, Family::Money) => from_text(&text_of(array, ty, home)?, to, home),
         (Family::Timetz, _) => Ok(timetz::to_times(array)),
@@ -326,6 +326,9 @@ pub(crate) fn text_of(array: &ArrayRef, ty: SqlType, home: &Home<'_>) -> Result<
     if ty.arrow() == DataType::Utf8View {
         return Ok(array);
     }
+    if let SqlType::Reg(of) = ty {
+        return Ok(home.object_names(of, &array));
+    }
     let mut text = StringViewBuilder::with_capacity(array.len());
     let mut value = Vec::new();
     for row in 0..array.len() {
@@ -389,7 +392,7 @@ fn number(array: &ArrayRef, to: SqlType, mismatch: &dyn Fn() -> ValueError) -> R
         return exact::to_numbers(values, to);
     }
     match to {
-        SqlType::Oid => to_oid(array, mismatch),
+        SqlType::Oid | SqlType::Reg(_) => to_oid(array, mismatch),
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => to_int(array.clone(), to, mismatch),
         SqlType::Numeric { precision, scale } => match array.data_type() {
             // A float has 15 or 6 digits that mean something; the rest is noise of its binary form.

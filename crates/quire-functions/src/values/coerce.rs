@@ -51,7 +51,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ho
     if let SqlType::Array(item) = to.ty {
         return items(&array, from, to, item.ty(), table, home);
     }
-    if to.ty == SqlType::Oid {
+    if matches!(to.ty, SqlType::Oid | SqlType::Reg(_)) {
         return to_oid(&array, &|| mismatch(from, to, table));
     }
     if *array.data_type() == wanted && !matches!(to.ty, SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Exact(Some(_))) {
@@ -133,7 +133,7 @@ fn items(array: &ArrayRef, from: &Field, to: &ColumnDef, item: SqlType, table: &
     };
     // Text by itself is read by any type; in an array it has been given that of text, which is kept for these only.
     let kept_as_text = |ty: SqlType| ty.arrow() == DataType::Utf8View;
-    if kept_as_text(given.ty()) && !kept_as_text(item) {
+    if kept_as_text(given.ty()) && !kept_as_text(item) && !matches!(item, SqlType::Reg(_)) {
         return Err(mismatch(from, to, table));
     }
     let column = ColumnDef::new(to.id, &to.name, item);

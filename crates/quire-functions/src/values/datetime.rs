@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quire_types::{Catalog, SqlType};
 
-use super::ValueError;
 use super::style::{DateOrder, Style};
+use super::{ObjectNames, ValueError};
 
 mod fields;
 mod parts;
@@ -42,6 +42,8 @@ pub struct Home<'a> {
     style: Style,
     /// What there is, where the session is known: among it types that users define.
     catalog: Option<Arc<Catalog>>,
+    /// Who knows what oids stand for, likewise.
+    objects: Option<Arc<dyn ObjectNames>>,
     /// What is read was written by us, to be kept.
     is_at_rest: bool,
     /// Counts how often somebody asked for it.
@@ -51,7 +53,7 @@ pub struct Home<'a> {
 impl<'a> Home<'a> {
     /// A time zone, and the moment that is now, with the default style.
     pub fn new(zone: impl Into<Cow<'a, str>>, now: i64) -> Home<'a> {
-        Home { zone: zone.into(), now, style: Style::default(), catalog: None, is_at_rest: false, asked: None }
+        Home { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_at_rest: false, asked: None }
     }
 
     /// The same with a session's style.
@@ -62,6 +64,17 @@ impl<'a> Home<'a> {
     /// The same with the types that this catalog has.
     pub fn with_types_of(self, catalog: Arc<Catalog>) -> Home<'a> {
         Home { catalog: Some(catalog), ..self }
+    }
+
+    /// The same with a session's names of things.
+    pub fn with_names_of(self, objects: Option<Arc<dyn ObjectNames>>) -> Home<'a> {
+        Home { objects, ..self }
+    }
+
+    /// Who knows the names of things. They change, and with the search path: what was made with them lasts as little as `today`.
+    pub(super) fn objects(&self) -> Option<&dyn ObjectNames> {
+        self.count_asking();
+        self.objects.as_deref()
     }
 
     /// Where the types are; `None` where the session is not known.
@@ -98,10 +111,14 @@ impl<'a> Home<'a> {
         self.style
     }
 
-    fn now(&self) -> i64 {
+    fn count_asking(&self) {
         if let Some(asked) = self.asked {
             asked.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    fn now(&self) -> i64 {
+        self.count_asking();
         self.now
     }
 

@@ -58,7 +58,7 @@ impl ValueError {
             SqlType::Composite(_) => ("22P02", "record"),
             SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Enum(_) => ("22P02", "text"),
             SqlType::Name | SqlType::QuotedChar | SqlType::Void => ("22P02", "text"),
-            SqlType::Oid => ("22P02", "oid"),
+            SqlType::Oid | SqlType::Reg(_) => ("22P02", "oid"),
             SqlType::Tid => ("22P02", "tid"),
             SqlType::Figure(figure) => ("22P02", figure.name()),
         };

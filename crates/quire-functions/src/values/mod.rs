@@ -23,6 +23,9 @@ pub use datetime::{Home, is_relative, write_timestamp_in};
 
 mod enums;
 
+mod object_names;
+pub use object_names::ObjectNames;
+
 pub(crate) mod interval;
 pub use interval::{Field, Fields, interval_within};
 mod interval_text;
@@ -54,7 +57,7 @@ pub(crate) use records::{Way, composed, filled, joined, part, with_part};
 pub use records::{parts, write_binary_row};
 
 mod nested;
-pub use nested::{nested_text, shown};
+pub use nested::{named, nested_text, shown};
 
 mod bits;
 pub use bits::digits as bit_digits;

@@ -1,6 +1,6 @@
 //! Postgres' numbers and names for types (pg_type).
 
-use quire_types::{Digits, Figure, RangeOver, SqlType};
+use quire_types::{Digits, Figure, RangeOver, Reg, SqlType};
 
 /// The type's oid.
 pub fn oid_of(ty: SqlType) -> u32 {
@@ -45,6 +45,7 @@ pub fn oid_of(ty: SqlType) -> u32 {
         SqlType::QuotedChar => 18,
         SqlType::Name => 19,
         SqlType::Oid => 26,
+        SqlType::Reg(reg) => REGS.iter().find(|(of, _)| *of == reg).map_or(0, |(_, oid)| *oid),
         SqlType::Tid => 27,
         SqlType::Void => 2278,
         SqlType::Figure(figure) => FIGURES.iter().find(|(of, ..)| *of == figure).map_or(0, |(_, oid, _)| *oid),
@@ -62,13 +63,19 @@ pub fn oid_of(ty: SqlType) -> u32 {
 }
 
 /// Types of elements with those of their arrays, and the names of these.
-const ARRAYS: [(u32, u32, &str); 55] = [
+const ARRAYS: [(u32, u32, &str); 61] = [
     (16, 1000, "_bool"),
     (17, 1001, "_bytea"),
     (18, 1002, "_char"),
     (19, 1003, "_name"),
     (26, 1028, "_oid"),
     (27, 1010, "_tid"),
+    (24, 1008, "_regproc"),
+    (2202, 2207, "_regprocedure"),
+    (2205, 2210, "_regclass"),
+    (2206, 2211, "_regtype"),
+    (4089, 4090, "_regnamespace"),
+    (4096, 4097, "_regrole"),
     (600, 1017, "_point"),
     (601, 1018, "_lseg"),
     (602, 1019, "_path"),
@@ -130,6 +137,10 @@ const RANGES: [(RangeOver, u32, u32); 6] = [
     (RangeOver::Int8, 3926, 4536),
 ];
 
+/// `regclass` and its kind.
+const REGS: [(Reg, u32); 6] =
+    [(Reg::Proc, 24), (Reg::Procedure, 2202), (Reg::Class, 2205), (Reg::Type, 2206), (Reg::Namespace, 4089), (Reg::Role, 4096)];
+
 /// Geometric types, with the bytes of their values; -1 for any number.
 const FIGURES: [(Figure, u32, i16); 7] = [
     (Figure::Point, 600, 16),
@@ -180,6 +191,7 @@ pub fn sql_type_of_oid(oid: u32) -> Option<SqlType> {
         19 => SqlType::Name,
         26 => SqlType::Oid,
         27 => SqlType::Tid,
+        _ if let Some((reg, _)) = REGS.iter().find(|(_, of)| *of == oid) => SqlType::Reg(*reg),
         600..=604 | 628 | 718 => SqlType::Figure(FIGURES.iter().find(|(_, of, _)| *of == oid)?.0),
         _ => match RANGES.iter().find(|(_, range, multirange)| [*range, *multirange].contains(&oid)) {
             Some((over, range, _)) if *range == oid => SqlType::Range(*over),
@@ -235,6 +247,7 @@ pub fn type_name(ty: SqlType) -> &'static str {
         SqlType::QuotedChar => "char",
         SqlType::Name => "name",
         SqlType::Oid => "oid",
+        SqlType::Reg(reg) => reg.name(),
         SqlType::Tid => "tid",
         SqlType::Void => "void",
         SqlType::Figure(figure) => figure.name(),
@@ -266,7 +279,7 @@ pub fn typlen(ty: SqlType) -> i16 {
         SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Inet | SqlType::Cidr | SqlType::Array(_) => -1,
         SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => -1,
         SqlType::QuotedChar => 1,
-        SqlType::Oid | SqlType::Void => 4,
+        SqlType::Oid | SqlType::Reg(_) | SqlType::Void => 4,
         SqlType::Name => 64,
         SqlType::Figure(figure) => FIGURES.iter().find(|(of, ..)| *of == figure).map_or(-1, |(.., bytes)| *bytes),
     }

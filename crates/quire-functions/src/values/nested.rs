@@ -15,7 +15,7 @@ use super::{Arrays, Home, Style, ValueError, in_zone, write_styled};
 
 /// Arrays and rows as text.
 pub fn nested_text(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
-    let array = shown(array, field, home)?;
+    let array = named(array, field, home)?;
     let field = with_type(field, &array);
     let mut out = StringViewBuilder::with_capacity(array.len());
     let mut text = vec![];
@@ -38,6 +38,16 @@ fn with_type(field: &Field, array: &ArrayRef) -> Field {
 
 /// Values of any type as a result has them: rows are structs, those of composite types, too, and moments are in the session's zone.
 pub fn shown(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+    as_shown(array, field, home, false)
+}
+
+/// Likewise for one who wants text: values of `regclass` and its kind are their names.
+pub fn named(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+    as_shown(array, field, home, true)
+}
+
+fn as_shown(array: &ArrayRef, field: &Field, home: &Home<'_>, has_names: bool) -> Result<ArrayRef, ValueError> {
+    let shown = |array: &ArrayRef, field: &Field, home| as_shown(array, field, home, has_names);
     let failed = |error: arrow::error::ArrowError| ValueError::new("42846", error.to_string());
     match array.data_type() {
         DataType::List(item) => {
@@ -66,6 +76,7 @@ pub fn shown(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRe
         }
         _ => match SqlType::of_field(field) {
             Some(SqlType::Composite(id)) => shown(&parts(array, id, home)?, field, home),
+            Some(SqlType::Reg(of)) if has_names => Ok(home.object_names(of, array)),
             ty => Ok(at_home(cast(array, &ty.unwrap_or(SqlType::Text).arrow()).map_err(failed)?, home)),
         },
     }

@@ -26,7 +26,8 @@ pub(crate) fn without_case(text: &str) -> String {
 }
 
 /// Appends a value (not NULL) as Postgres prints it without any SET: what is kept or read again. The array has the type's Arrow type; that
-/// of a `timestamptz` says in which zone it is shown. A composite's text is written as it is kept, but for structs.
+/// of a `timestamptz` says in which zone it is shown. A composite's text is written as it is kept, but for structs; a
+/// `regclass` is a number, but for texts.
 pub fn write_text(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>) {
     write_styled(array, row, ty, Style::default(), out);
 }
@@ -43,7 +44,8 @@ impl Style {
             SqlType::Bool => out.push(if array.as_boolean().value(row) { b't' } else { b'f' }),
             SqlType::Int2 => write_int(i64::from(array.as_primitive::<Int16Type>().value(row)), out),
             SqlType::Int4 => write_int(i64::from(array.as_primitive::<Int32Type>().value(row)), out),
-            SqlType::Int8 | SqlType::Oid => write_int(array.as_primitive::<Int64Type>().value(row), out),
+            SqlType::Reg(_) if let Some(names) = array.as_string_view_opt() => out.extend_from_slice(names.value(row).as_bytes()),
+            SqlType::Int8 | SqlType::Oid | SqlType::Reg(_) => write_int(array.as_primitive::<Int64Type>().value(row), out),
             SqlType::Float4 => {
                 let value = array.as_primitive::<Float32Type>().value(row);
                 self.write_float(value.into(), || format!("{value:e}"), 6, out);

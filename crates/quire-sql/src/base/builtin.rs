@@ -60,3 +60,6 @@ pub(crate) const TEMP_SCHEMA: SchemaId = SchemaId(16_383);
 
 /// What sessions may call theirs.
 pub(crate) const TEMP_ALIAS: &str = "pg_temp";
+
+/// The collations of PostgreSQL's that order text by its bytes, as Quire does everywhere.
+pub(crate) const COLLATIONS: [&str; 5] = ["default", "C", "POSIX", "ucs_basic", "C.utf8"];

@@ -6,12 +6,12 @@ use std::sync::atomic::AtomicU64;
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use quire_types::SqlType;
+use futures::stream::{BoxStream, StreamExt};
+use quire_types::{ColumnDef, ColumnId, SqlType};
 
 use crate::SqlError;
 use crate::base::cancel::Lifetime;
-use crate::values::Style;
+use crate::values::{Home, Style, ValueError, coerce, named};
 
 /// A NOTICE or WARNING for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct Notice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WireType {
     /// An ordinary value; the Arrow column has exactly [`SqlType::arrow`]'s type. Rows of a result, those of composite types among them, are
-    /// structs, whose fields say of what types they are; so are those in arrays.
+    /// structs, whose fields say of what types they are; so are those in arrays. A `regclass` and its kind may be names, Utf8View.
     Scalar(SqlType),
     /// A one-dimensional array; the Arrow column is a `List` of the element's Arrow type.
     Array(SqlType),
@@ -88,6 +88,24 @@ pub struct OutputColumn {
     pub digits: Option<u8>,
 }
 
+impl OutputColumn {
+    /// Whether values of `regclass` or its kind may be in it.
+    pub(crate) fn may_name_objects(&self) -> bool {
+        matches!(self.ty, WireType::Scalar(ty) | WireType::Array(ty) if matches!(ty, SqlType::Reg(_) | SqlType::Composite(_)))
+    }
+
+    /// Its values as a format wants them: those of `regclass` and its kind are names in text, and oids in binary.
+    fn in_format(&self, values: &ArrayRef, is_binary: bool, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+        let (ty, is_named) = (self.ty.stored(), values.data_type().is_string());
+        let field = |ty: SqlType| ty.field("", true).with_data_type(values.data_type().clone());
+        match (self.may_name_objects(), is_binary, is_named) {
+            (true, false, false) => named(values, &field(ty), home),
+            (true, true, true) => coerce(values.clone(), &field(SqlType::Text), &ColumnDef::new(ColumnId(0), &self.name, ty), "", home),
+            _ => Ok(values.clone()),
+        }
+    }
+}
+
 /// A result with rows.
 pub struct Rows {
     /// Columns; batches of the stream have exactly these, converted to the Arrow types that [`WireType`] documents.
@@ -111,6 +129,8 @@ pub(crate) struct Run {
     pub(crate) is_at_hand: bool,
     /// From a BINARY cursor.
     pub(crate) is_binary: bool,
+    /// Who knows the names of things, if a column may need them.
+    pub(crate) home: Option<Box<Home<'static>>>,
     /// Of the statement that gives them.
     pub(crate) lifetime: Option<Lifetime>,
 }
@@ -119,6 +139,19 @@ impl Rows {
     /// Whether they go in binary to a client that has not said how it wants them.
     pub fn is_binary(&self) -> bool {
         self.run.is_binary
+    }
+
+    /// The same rows for one who writes each column in binary, or else in text.
+    pub fn in_formats(mut self, are_binary: &[bool]) -> Rows {
+        let Some(home) = self.run.home.take() else { return self };
+        let (columns, are_binary) = (self.columns.clone(), are_binary.to_vec());
+        let converted = move |batch: RecordBatch| {
+            let arrays = batch.columns().iter().zip(columns.iter().zip(&are_binary));
+            let arrays = arrays.map(|(array, (column, is_binary))| Ok((&column.name, column.in_format(array, *is_binary, &home)?)));
+            let arrays = arrays.collect::<Result<Vec<_>, SqlError>>()?;
+            RecordBatch::try_from_iter(arrays).map_err(|error| SqlError::internal(error.to_string()))
+        };
+        Rows { stream: self.stream.map(move |batch| batch.and_then(&converted)).boxed(), ..self }
     }
 
     /// What `make` makes of the rows, and it does so where statements run. Ends with 57014 when the statement is stopped, whether or not it

@@ -537,7 +537,7 @@ fn comparable(ty: SqlType) -> u64 {
         SqlType::Tid => 20,
         SqlType::Tsvector => 18,
         SqlType::Tsquery => 19,
-        SqlType::Oid => 1,
+        SqlType::Oid | SqlType::Reg(_) => 1,
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => 2,
         SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => crate::values::oid_of(ty).into(),
     }

@@ -14,9 +14,10 @@ use crate::postgres::{builtin_functions, builtin_types};
 use crate::syntax::identifiers::split;
 use crate::syntax::routines::{NamedType, RoutineKind, RoutineName, TypeSyntax};
 use crate::syntax::type_names::{domain_of, sql_type};
+use crate::values::sql_type_of_oid;
 
 /// Types that no column has, and functions may.
-const SYSTEM_TYPES: [&str; 27] = [
+const SYSTEM_TYPES: [&str; 28] = [
     "void",
     "trigger",
     "event_trigger",
@@ -44,6 +45,7 @@ const SYSTEM_TYPES: [&str; 27] = [
     "regproc",
     "regprocedure",
     "regnamespace",
+    "regrole",
 ];
 
 const ANY_ELEMENT: [u32; 4] = [2283, 2776, 3500, 5077];
@@ -127,7 +129,7 @@ pub(crate) fn value_type(ty: FunctionType) -> SqlType {
     match ty {
         FunctionType::Value(ty, _) => ty,
         FunctionType::System(oid) if NUMBERS.contains(&oid) => SqlType::Int8,
-        FunctionType::System(_) => SqlType::Text,
+        FunctionType::System(oid) => sql_type_of_oid(oid).filter(|ty| matches!(ty, SqlType::Reg(_))).unwrap_or(SqlType::Text),
     }
 }
 
@@ -266,6 +268,11 @@ pub(crate) fn distance(given: Given, wanted: FunctionType) -> Option<u32> {
         (SqlType::Date, SqlType::Timestamptz) | (SqlType::Timestamp, SqlType::Timestamptz) => Some(4),
         (SqlType::Date, SqlType::Timestamp) | (SqlType::Time, SqlType::Interval | SqlType::Timetz) => Some(5),
         (SqlType::Cidr, SqlType::Inet) | (SqlType::Bit(_), SqlType::Varbit(_)) => Some(5),
+        (SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Oid, SqlType::Reg(_)) => Some(5),
+        (from, SqlType::Reg(_)) if is_text(from) || from == SqlType::Name => Some(5),
+        // An `oid` is a bigint here.
+        (SqlType::Reg(_), SqlType::Int8) => Some(5),
+        (SqlType::Reg(_), to) if is_text(to) => Some(6),
         // Rows fit where any row does.
         (SqlType::Composite(_), SqlType::Composite(TypeId::RECORD)) => Some(5),
         _ => None,

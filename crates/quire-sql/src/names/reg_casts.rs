@@ -1,125 +1,63 @@
-//! Casts to `regclass` and its kind: an oid to the planner, and a name where it leaves as text.
+//! Casts to `regclass` and its kind, and to `oid`: names in constants become numbers, so that a statement that is kept means the same
+//! after a rename and under every search path.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, Expr, Ident, ObjectName, ObjectNamePart, SelectItem, SetExpr, Value,
-};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, Ident, ObjectName, SelectItem, SetExpr, Value};
 use datafusion::sql::sqlparser::parser::Parser;
-use quire_types::{Catalog, SqlType, TypeId, TypeKind};
+use quire_types::{Catalog, Reg, SqlType, TypeId, TypeKind};
 
 use crate::base::builtin;
+use crate::names::extension_types;
 use crate::names::resolver::Resolver;
-use crate::names::{extension_types, resolve_names};
 use crate::postgres::{builtin_types, oids, relations};
 use crate::syntax::ast::{call, number, object_name};
+use crate::syntax::casts::{cast, cast_to};
 use crate::syntax::column_names::item_name;
 use crate::syntax::dialect::PgDialect;
+use crate::syntax::expressions::taken;
 use crate::syntax::identifiers::{fold, missing_relation, split};
-use crate::syntax::{object_ids, type_names};
+use crate::syntax::type_names;
 use crate::{SqlError, values};
 
 /// The function that says of a number that it is an oid.
 pub(crate) const OID: &str = "quire_oid";
 
-/// The function that gives the name of one by its oid.
-const FUNCTION_NAME: &str = "quire_function_name";
-
-/// The types whose values are oids of named things.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RegType {
-    Class,
-    Type,
-    Namespace,
-    Role,
-    /// A function. The catalogs have functions by name, so it stays text.
-    Proc,
-    /// A number itself.
-    Oid,
+/// The oid of what has that name; `None` for a function, which the catalogs find.
+pub(crate) fn oid_named(of: Reg, name: &str, catalog: &Catalog, path: &[String]) -> Result<Option<i64>, SqlError> {
+    if name == "-" {
+        return Ok(Some(0));
+    }
+    let missing = |what: &str, name: &str, code| SqlError::new(code, format!("{what} \"{name}\" does not exist"));
+    let alone = || match split(&object_name(name)?)? {
+        (None, name) => Ok(name),
+        (Some(_), _) => Err(SqlError::new("42602", "invalid name syntax")),
+    };
+    let oid = match of {
+        Reg::Class => {
+            let parsed = object_name(name)?;
+            class_oid(&parsed, catalog, path)?.ok_or_else(|| missing_relation(&parsed))
+        }
+        Reg::Type => match type_oid(name) {
+            Some(oid) => Ok(oid),
+            None => user_type_oid(name, catalog, path)?.ok_or_else(|| missing("type", name, "42704")),
+        },
+        Reg::Namespace => schema_oid(&alone()?, catalog),
+        Reg::Role => {
+            let name = alone()?;
+            catalog.access.role_named(&name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", &name, "42704"))
+        }
+        Reg::Proc | Reg::Procedure => return Ok(None),
+    };
+    oid.map(Some)
 }
 
-impl RegType {
-    pub(crate) fn of(data_type: &DataType) -> Option<RegType> {
-        let name = match data_type {
-            DataType::Regclass => return Some(RegType::Class),
-            DataType::Custom(name, modifiers) if modifiers.is_empty() => name,
-            _ => return None,
-        };
-        let ObjectNamePart::Identifier(ident) = name.0.last()? else { return None };
-        Some(match fold(ident).as_str() {
-            "regclass" => RegType::Class,
-            "regtype" => RegType::Type,
-            "regnamespace" => RegType::Namespace,
-            "regrole" => RegType::Role,
-            "regproc" | "regprocedure" => RegType::Proc,
-            "oid" => RegType::Oid,
-            _ => return None,
-        })
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            RegType::Class => "regclass",
-            RegType::Type => "regtype",
-            RegType::Namespace => "regnamespace",
-            RegType::Role => "regrole",
-            RegType::Proc => "regproc",
-            RegType::Oid => "oid",
-        }
-    }
-
-    /// From an oid to a name.
-    fn to_name(self, oid: Expr) -> Expr {
-        match self {
-            RegType::Class => call("quire_class_name", vec![oid]),
-            RegType::Type => call("format_type", vec![oid, Expr::Value(Value::Null.into())]),
-            RegType::Namespace => call("quire_namespace_name", vec![oid]),
-            RegType::Role => call("pg_get_userbyid", vec![oid]),
-            RegType::Proc => call(FUNCTION_NAME, vec![oid]),
-            RegType::Oid => cast(oid, DataType::Text),
-        }
-    }
-
-    /// Likewise of what may be a name, known only when the statement runs.
-    fn to_oid_later(self, value: Expr) -> Expr {
-        match self {
-            RegType::Class => call("quire_class_oid", vec![value]),
-            RegType::Type => call("quire_type_oid", vec![value]),
-            RegType::Namespace => call("quire_namespace_oid", vec![value]),
-            RegType::Role => call("quire_role_oid", vec![value]),
-            RegType::Proc => call("quire_proc_oid", vec![value]),
-            RegType::Oid => value,
-        }
-    }
-
-    /// From a name to an oid.
-    pub(crate) fn to_oid(self, name: &str, catalog: &Catalog, path: &[String]) -> Result<i64, SqlError> {
-        if let Ok(oid) = name.parse() {
-            return Ok(oid);
-        }
-        let missing = |what: &str, code| SqlError::new(code, format!("{what} \"{name}\" does not exist"));
-        match self {
-            RegType::Class => {
-                let parsed = object_name(name)?;
-                class_oid(&parsed, catalog, path)?.ok_or_else(|| missing_relation(&parsed))
-            }
-            RegType::Type => match type_oid(name) {
-                Some(oid) => Ok(oid),
-                None => user_type_oid(name, catalog, path)?.ok_or_else(|| missing("type", "42704")),
-            },
-            RegType::Namespace => {
-                let system = builtin::SYSTEM_SCHEMAS.iter().find(|(_, system)| *system == name).map(|(id, _)| *id);
-                let id = system.or_else(|| catalog.schema_by_name(name).map(|schema| schema.id));
-                id.map(|id| i64::from(id.0)).ok_or_else(|| missing("schema", "3F000"))
-            }
-            RegType::Role => {
-                let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(name);
-                catalog.access.role_named(name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", "42704"))
-            }
-            RegType::Proc | RegType::Oid => Err(SqlError::new("22P02", format!("invalid input syntax for type oid: \"{name}\""))),
-        }
-    }
+/// The oid of a schema, by its name as it is.
+pub(crate) fn schema_oid(name: &str, catalog: &Catalog) -> Result<i64, SqlError> {
+    let system = builtin::SYSTEM_SCHEMAS.iter().find(|(_, system)| *system == name).map(|(id, _)| id.0.into());
+    let oid = system.or_else(|| catalog.schema_by_name(name).map(|schema| schema.id.0.into())).or_else(|| name.parse().ok());
+    oid.ok_or_else(|| SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
 }
 
 /// The type of a table's or a view's rows, which is called as that is.
@@ -206,37 +144,30 @@ fn literal(expr: &Expr) -> Option<&str> {
     }
 }
 
-/// The operand of a cast to one of the types, as an oid.
-fn oid_of(inner: &Expr, ty: RegType, catalog: &Catalog, path: &[String]) -> Result<Expr, SqlError> {
-    Ok(match literal(inner) {
-        Some(name) if ty == RegType::Proc => {
-            let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
-            Expr::Value(Value::SingleQuotedString(name.to_string()).into())
-        }
-        Some(name) => number(ty.to_oid(name, catalog, path)?),
-        None => match (reg_function(inner), ty) {
-            (Some(function), RegType::Oid) => function.to_oid_later(inner.clone()),
-            // The catalogs have functions by name.
-            (None, RegType::Oid) if is_function(inner) => RegType::Proc.to_oid_later(inner.clone()),
-            _ if is_number(inner) => inner.clone(),
-            _ => ty.to_oid_later(inner.clone()),
-        },
-    })
+/// The type that a function has in PostgreSQL, if here it gives that type's names.
+pub(crate) fn given_by_name(function: &str) -> Option<Reg> {
+    if function == "pg_typeof" { Some(Reg::Type) } else { Reg::named(function.strip_prefix("to_")?) }
 }
 
-/// The type of what a function gives, by name.
-fn reg_function(expr: &Expr) -> Option<RegType> {
-    let function = match expr {
-        Expr::Function(function) => function.name.0.last()?.as_ident()?,
-        Expr::Nested(inner) => return reg_function(inner),
-        _ => return None,
+/// Likewise of a call.
+fn reg_function(expr: &Expr) -> Option<Reg> {
+    match expr {
+        Expr::Function(function) => given_by_name(&fold(function.name.0.last()?.as_ident()?)),
+        Expr::Nested(inner) => reg_function(inner),
+        _ => None,
+    }
+}
+
+/// A name that is known only when the statement runs, as its oid.
+fn to_oid_later(of: Reg, name: &mut Expr) {
+    let function = match of {
+        Reg::Class => "quire_class_oid",
+        Reg::Type => "quire_type_oid",
+        Reg::Namespace => "quire_namespace_oid",
+        Reg::Role => "quire_role_oid",
+        Reg::Proc | Reg::Procedure => "quire_proc_oid",
     };
-    Some(match fold(function).as_str() {
-        "to_regclass" => RegType::Class,
-        "to_regtype" | "pg_typeof" => RegType::Type,
-        "to_regnamespace" => RegType::Namespace,
-        _ => return None,
-    })
+    *name = call(function, vec![taken(name)]);
 }
 
 /// Whether it is a column of the catalogs that names a function, as `oprcode` does.
@@ -248,8 +179,8 @@ fn is_function(expr: &Expr) -> bool {
     let column = match expr {
         Expr::Identifier(column) => Some(column),
         Expr::CompoundIdentifier(parts) => parts.last(),
-        // `'f'::regproc`, as it has been written here.
-        Expr::Function(call) => return call.name.to_string() == FUNCTION_NAME,
+        // `'f'::regproc`, in the text of a view that an earlier version stored.
+        Expr::Function(call) => return call.name.to_string() == "quire_function_name",
         _ => None,
     };
     column.is_some_and(|column| FUNCTIONS.contains(fold(column).as_str()))
@@ -266,7 +197,7 @@ fn is_number(expr: &Expr) -> bool {
         Expr::Nested(inner) => is_number(inner),
         Expr::Identifier(column) => OIDS.contains(fold(column).as_str()),
         Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|column| OIDS.contains(fold(column).as_str())),
-        Expr::Cast { data_type, .. } => RegType::of(data_type).is_some() || type_names::sql_type(data_type).is_ok_and(|ty| !is_textual(ty)),
+        Expr::Cast { data_type, .. } => type_names::sql_type(data_type).is_ok_and(|ty| !is_textual(ty)),
         _ => false,
     }
 }
@@ -291,22 +222,32 @@ fn compare_oids(expr: &mut Expr, catalog: &Catalog) {
         && !catalog.functions.0.is_empty()
     {
         if is_of_aggregate(left) && is_number(right) {
-            **left = RegType::Proc.to_oid_later((**left).clone());
+            to_oid_later(Reg::Proc, left);
         } else if is_of_aggregate(right) && is_number(left) {
-            **right = RegType::Proc.to_oid_later((**right).clone());
+            to_oid_later(Reg::Proc, right);
         }
     }
     let to_oid = |side: &mut Expr| {
         if let Some(ty) = reg_function(side) {
-            *side = ty.to_oid_later(side.clone());
+            to_oid_later(ty, side);
+        }
+    };
+    // Beside a name in quotes, it is one of the type.
+    let typed = |name: &mut Expr, of: Option<Reg>| {
+        if let (Some(of), Some(_)) = (of, literal(name)) {
+            *name = cast_to(taken(name), SqlType::Reg(of));
         }
     };
     match expr {
         Expr::BinaryOp { left, op: BinaryOperator::Eq | BinaryOperator::NotEq, right } => {
+            typed(left, reg_function(right));
+            typed(right, reg_function(left));
             to_oid(left);
             to_oid(right);
         }
         Expr::InList { expr, list, .. } => {
+            let of = reg_function(expr);
+            list.iter_mut().for_each(|item| typed(item, of));
             to_oid(expr);
             list.iter_mut().for_each(to_oid);
         }
@@ -314,13 +255,9 @@ fn compare_oids(expr: &mut Expr, catalog: &Catalog) {
     }
 }
 
-/// A cast to one of the types: its operand and the type.
-fn reg_cast(expr: &Expr) -> Option<(&Expr, RegType)> {
-    match expr {
-        Expr::Cast { expr, data_type, .. } => Some((expr, RegType::of(data_type)?)),
-        Expr::Nested(inner) => reg_cast(inner),
-        _ => None,
-    }
+/// Whether a type is `oid`.
+pub(crate) fn is_oid(data_type: &DataType) -> bool {
+    is_system_type(data_type, "oid")
 }
 
 fn is_system_type(data_type: &DataType, wanted: &str) -> bool {
@@ -334,89 +271,59 @@ fn text_config(value: &Expr, data_type: &DataType) -> Option<Expr> {
     is_system_type(data_type, "regconfig").then(|| call("quire_text_config", vec![name()]))
 }
 
-fn is_text(data_type: &DataType) -> bool {
-    match data_type {
-        DataType::Text | DataType::Varchar(_) | DataType::CharacterVarying(_) => true,
-        DataType::Custom(name, _) => split(name)
-            .is_ok_and(|(schema, name)| schema.is_none_or(|s| s == "pg_catalog") && matches!(name.as_str(), "text" | "varchar" | "name")),
-        _ => false,
-    }
-}
-
-/// `x::regclass::text` to the name, `x::regclass` otherwise to the oid. In a query that keeps its type, for the planner to find where
-/// it becomes a name.
-pub(crate) fn rewrite(expr: &mut Expr, is_in_query: bool, catalog: &Catalog, path: &[String]) -> Result<(), SqlError> {
+/// Gives constants their numbers. A cast to `oid` is one to `bigint`, which is what the catalogs have.
+pub(crate) fn rewrite(expr: &mut Expr, catalog: &Catalog, path: &[String]) -> Result<(), SqlError> {
     compare_oids(expr, catalog);
-    if let Expr::Cast { expr: inner, data_type, .. } = expr
-        && let Some(value) = text_config(inner, data_type)
+    let Expr::Cast { expr: value, data_type, .. } = expr else { return Ok(()) };
+    if let Some(name) = text_config(value, data_type) {
+        *expr = name;
+    } else if is_oid(data_type) {
+        if let Some(text) = literal(value) {
+            let invalid = |_| SqlError::new("22P02", format!("invalid input syntax for type oid: \"{text}\""));
+            **value = number(text.trim().parse::<i64>().map_err(invalid)?);
+        } else if let Some(of) = reg_function(value).or(is_function(value).then_some(Reg::Proc)) {
+            to_oid_later(of, value);
+        }
+        *expr = cast_to(taken(value), SqlType::Int8);
+    } else if let Some(name) = literal(value).filter(|name| name.parse::<u32>().is_err())
+        && let Ok(SqlType::Reg(of)) = type_names::sql_type(data_type)
+        && let Some(oid) = oid_named(of, name, catalog, path)?
     {
-        *expr = value;
-        return Ok(());
-    }
-    if let Expr::Cast { expr: inner, data_type, .. } = expr
-        && is_text(data_type)
-        && let Some((operand, ty)) = reg_cast(inner)
-    {
-        *expr = ty.to_name(oid_of(operand, ty, catalog, path)?);
-        return Ok(());
-    }
-    if let Some((operand, ty)) = reg_cast(expr) {
-        let oid = oid_of(operand, ty, catalog, path)?;
-        *expr = match ty {
-            RegType::Proc => ty.to_name(oid),
-            _ if ty == RegType::Oid || !is_in_query => cast(oid, DataType::BigInt(None)),
-            _ => {
-                let oid = if object_ids::is_oid(&oid) { oid } else { cast(oid, DataType::BigInt(None)) };
-                cast(oid, DataType::Custom(ObjectName::from(vec![Ident::new(ty.name())]), vec![]))
-            }
-        };
+        **value = number(oid);
     }
     Ok(())
 }
 
-fn cast(expr: Expr, data_type: DataType) -> Expr {
-    Expr::Cast { kind: CastKind::Cast, expr: Box::new(expr), data_type, array: false, format: None }
-}
-
-/// In the select list whose rows the client sees, the types are shown by name.
-pub(crate) fn show(body: &mut SetExpr, catalog: &Catalog, path: &[String]) -> Result<(), SqlError> {
-    resolve_names::name_special_values(body);
+/// In the select list whose rows the client sees, what is cast to `oid` says so.
+pub(crate) fn note_oids(body: &mut SetExpr) {
     match body {
         SetExpr::Select(select) => {
             // ORDER BY may say it again, and must find it then.
             let is_distinct = select.distinct.is_some();
             for item in &mut select.projection {
-                let (expr, alias) = match item {
-                    SelectItem::UnnamedExpr(expr) => (expr, None),
-                    SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias.clone())),
+                let (expr, alias) = match &*item {
+                    SelectItem::UnnamedExpr(expr) if is_cast_to_oid(expr) => (expr, None),
+                    SelectItem::ExprWithAlias { expr, alias } if is_cast_to_oid(expr) => (expr, Some(alias.clone())),
                     _ => continue,
                 };
-                let Some((operand, ty)) = reg_cast(expr) else { continue };
-                if ty == RegType::Oid {
-                    // What takes the cast's place would have another name.
-                    let name = item_name(&SelectItem::UnnamedExpr(expr.clone())).unwrap_or_else(|| ty.name().to_string());
-                    let alias = alias.unwrap_or_else(|| Ident::with_quote('"', name));
-                    *item =
-                        SelectItem::ExprWithAlias { expr: if is_distinct { expr.clone() } else { call(OID, vec![expr.clone()]) }, alias };
-                    continue;
-                }
-                let named = match operand {
-                    Expr::Identifier(ident) => Some(fold(ident)),
-                    Expr::CompoundIdentifier(parts) => parts.last().map(fold),
-                    _ => None,
-                };
-                let name = named.unwrap_or_else(|| ty.name().to_string());
-                let expr = ty.to_name(oid_of(operand, ty, catalog, path)?);
-                let alias = alias.unwrap_or_else(|| Ident::with_quote('"', name));
-                *item = SelectItem::ExprWithAlias { expr, alias };
+                // What takes the cast's place would have another name.
+                let alias = alias.unwrap_or_else(|| Ident::with_quote('"', item_name(item).unwrap_or_else(|| "oid".into())));
+                *item = SelectItem::ExprWithAlias { expr: if is_distinct { expr.clone() } else { call(OID, vec![expr.clone()]) }, alias };
             }
         }
-        SetExpr::Query(query) => show(&mut query.body, catalog, path)?,
+        SetExpr::Query(query) => note_oids(&mut query.body),
         SetExpr::SetOperation { left, right, .. } => {
-            show(left, catalog, path)?;
-            show(right, catalog, path)?;
+            note_oids(left);
+            note_oids(right);
         }
         _ => {}
     }
-    Ok(())
+}
+
+fn is_cast_to_oid(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast { data_type, .. } => is_oid(data_type),
+        Expr::Nested(inner) => is_cast_to_oid(inner),
+        _ => false,
+    }
 }

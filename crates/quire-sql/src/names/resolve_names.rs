@@ -23,13 +23,12 @@ use crate::names::{
 };
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
+use crate::syntax::depth_limit::{TARGETS_MAX, too_many_targets};
 use crate::syntax::identifiers::{fold, in_other_database, missing_relation, split};
 use crate::syntax::modifying_ctes::returns_nothing;
 use crate::syntax::recursive_cte::form;
 use crate::syntax::{ambiguous_names, ast, operator_forms, samples};
 
-/// Columns that a select list may have, as in PostgreSQL.
-const TARGETS_MAX: usize = 1664;
 /// Arguments of a function, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
 
@@ -45,7 +44,6 @@ pub(crate) fn resolve(
         return Ok(statement);
     }
     samples::write_out(&mut statement)?;
-    let (catalog, path) = (resolver.catalog, resolver.search_path);
     let is_aggregate = |name: &str| is_in_disguise(name) || is_aggregate(name);
     let mut names = Names::new(resolver, is_system, &is_aggregate);
     if let Statement::Insert(insert) = &statement
@@ -54,7 +52,8 @@ pub(crate) fn resolve(
         names.insert_target(name)?;
     }
     if let Statement::Query(query) = &mut statement {
-        reg_casts::show(&mut query.body, catalog, path)?;
+        name_special_values(&mut query.body);
+        reg_casts::note_oids(&mut query.body);
     }
     user_types::in_statement(&mut statement, resolver)?;
     if let ControlFlow::Break(error) = statement.visit(&mut names) {
@@ -359,8 +358,7 @@ impl VisitorMut for Names<'_> {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
         if select.projection.len() > TARGETS_MAX {
-            let message = format!("target lists can have at most {TARGETS_MAX} entries");
-            return flow(Err(SqlError::new("54011", message)));
+            return flow(Err(too_many_targets()));
         }
         self.called.push(whole_rows::relation_names(select));
         self.names_row |= whole_rows::has_json_items(select);
@@ -391,7 +389,7 @@ impl VisitorMut for Names<'_> {
         self.spreads_row |= row_expansion::is_spread(expr);
         ast::hide_attributes(expr);
         flow(user_types::in_expression(expr, &self.resolver()))?;
-        flow(reg_casts::rewrite(expr, !self.called.is_empty(), self.catalog, self.path))
+        flow(reg_casts::rewrite(expr, self.catalog, self.path))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Self::Break> {
@@ -439,7 +437,7 @@ fn special_value(expr: &Expr) -> Option<Expr> {
 }
 
 /// The name that a select item of this kind has: the word itself.
-pub(crate) fn name_special_values(body: &mut SetExpr) {
+fn name_special_values(body: &mut SetExpr) {
     match body {
         SetExpr::Select(select) => {
             for item in &mut select.projection {

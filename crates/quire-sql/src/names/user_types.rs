@@ -8,7 +8,7 @@ use quire_functions::quoted;
 use quire_types::{Catalog, SqlType, TypeDef, TypeId, UserTypes, row_types_named_in};
 
 use crate::SqlError;
-use crate::names::reg_casts::{RegType, row_type};
+use crate::names::reg_casts::row_type;
 use crate::names::resolver::Resolver;
 use crate::names::{extension_types, function_calls};
 use crate::postgres::builtin_types::{self, row_type_name};
@@ -77,7 +77,7 @@ pub(crate) fn resolve(data_type: &mut DataType, resolver: &Resolver<'_>) -> Resu
         *data_type = plain;
         return Ok(());
     }
-    if sql_type(data_type).is_ok() || RegType::of(data_type).is_some() {
+    if sql_type(data_type).is_ok() {
         return Ok(());
     }
     let name = match &*data_type {

@@ -13,7 +13,7 @@ use quire_types::{Access, Catalog, ColumnId, Grant, ObjectKind, PUBLIC, Rights, 
 use crate::SqlError;
 use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
-use crate::names::reg_casts::RegType;
+use crate::names::reg_casts::schema_oid;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
@@ -273,7 +273,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
             on(cell, args, rows, ObjectKind::Schema, |seen, name| match name {
                 Name::Oid(id) => Ok(u32::try_from(id).ok().map(|id| RightsTarget::Schema(SchemaId(id)))),
                 Name::Text(name) => {
-                    let id = RegType::Namespace.to_oid(&name, seen.catalog, seen.path)?;
+                    let id = schema_oid(&name, seen.catalog)?;
                     Ok(u32::try_from(id).ok().map(|id| RightsTarget::Schema(SchemaId(id))))
                 }
             })

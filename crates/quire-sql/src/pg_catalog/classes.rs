@@ -224,6 +224,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
 pub(super) fn attributes(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for table in catalog.tables.values() {
+        rows.extend(system_columns(table.id.0.into()));
         for (i, column) in table.columns.iter().enumerate() {
             let mut row = typed_attribute(table.id.0.into(), i + 1, &column.name, column.ty, !column.nullable);
             if let Some(digits) = column.digits {
@@ -281,19 +282,36 @@ pub(super) fn system_attributes() -> Vec<Row> {
     for relation in relations::all() {
         for (i, column) in relation.columns.iter().enumerate() {
             let mut row = attribute(relation.oid, i + 1, column.name, column.not_null);
-            if let Some(info) = builtin_types::by_name(column.ty) {
-                row.insert("atttypid", oid(info.oid));
-                row.insert("attlen", int(info.len));
-                row.insert("attstorage", text(&info.storage));
-                row.insert("attalign", text(&info.align));
-                row.insert("attbyval", truth(info.by_value));
-                // Catalogs are sorted byte by byte.
-                row.insert("attcollation", oid(if info.collation == 0 { 0 } else { C_COLLATION }));
-            }
+            row.extend(of_system_type(column.ty));
             rows.push(row);
         }
     }
     rows
+}
+
+/// What `pg_attribute` says of a type that is built in.
+fn of_system_type(name: &str) -> Row {
+    let Some(info) = builtin_types::by_name(name) else { return Row::from([]) };
+    Row::from([
+        ("atttypid", oid(info.oid)),
+        ("attlen", int(info.len)),
+        ("attstorage", text(&info.storage)),
+        ("attalign", text(&info.align)),
+        ("attbyval", truth(info.by_value)),
+        // Catalogs are sorted byte by byte.
+        ("attcollation", oid(if info.collation == 0 { 0 } else { C_COLLATION })),
+    ])
+}
+
+/// Those that every table has, with numbers below 0.
+fn system_columns(table: i64) -> impl Iterator<Item = Row> {
+    let columns = [("ctid", "tid"), ("xmin", "xid"), ("cmin", "cid"), ("xmax", "xid"), ("cmax", "cid"), ("tableoid", "oid")];
+    (1..).zip(columns).map(move |(number, (name, ty)): (i32, _)| {
+        let mut row = attribute(table, 0, name, true);
+        row.extend(Row::from([("attnum", int(-number)), ("attstattarget", int(0))]));
+        row.extend(of_system_type(ty));
+        row
+    })
 }
 
 /// `pg_attrdef`.

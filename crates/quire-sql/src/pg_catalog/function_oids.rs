@@ -10,9 +10,18 @@ use crate::postgres::{fixed_rows, relations};
 
 /// The oid of the function of that name; of several, of one of them.
 pub(super) fn function_oid(name: &str) -> Option<i64> {
-    static OIDS: LazyLock<HashMap<&'static str, i64>> =
-        LazyLock::new(|| function_names().iter().map(|(oid, name)| (name.as_str(), *oid)).collect());
-    if name == "-" { Some(0) } else { OIDS.get(name).copied() }
+    if name == "-" { Some(0) } else { functions_named(name.strip_prefix("pg_catalog.").unwrap_or(name)).first().copied() }
+}
+
+/// The oids of all that have that name, the least first.
+pub(super) fn functions_named(name: &str) -> &'static [i64] {
+    static OIDS: LazyLock<HashMap<&'static str, Vec<i64>>> = LazyLock::new(|| {
+        let mut oids: HashMap<&str, Vec<i64>> = HashMap::new();
+        function_names().iter().for_each(|(oid, name)| oids.entry(name).or_default().push(*oid));
+        oids.values_mut().for_each(|oids| oids.sort_unstable());
+        oids
+    });
+    OIDS.get(name).map_or(&[], Vec::as_slice)
 }
 
 pub(super) fn function_by_oid(oid: i64) -> Option<String> {

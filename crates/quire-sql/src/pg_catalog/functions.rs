@@ -9,14 +9,13 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Arra
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Fields, Int64Type};
 use datafusion::prelude::SessionContext;
-use quire_types::{FunctionId, TableId};
+use quire_types::TableId;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::names::function_calls::shown_name;
 use crate::names::materialized_views::query_of;
 use crate::names::user_types;
-use crate::pg_catalog::function_oids::function_by_oid;
+use crate::pg_catalog::object_names::with_constants_named;
 use crate::pg_catalog::udf::{Body, argument, flag, list_of, oids, ordinals, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{
@@ -29,9 +28,10 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let numbers = DataType::List(Arc::new(Field::new_list_field(DataType::Int32, true)));
     let mut functions: Vec<(&'static str, DataType, Body)> = vec![
         ("format_type", DataType::Utf8, format_type),
-        ("quire_function_name", DataType::Utf8, function_name),
         ("pg_get_constraintdef", DataType::Utf8, |cell, args, _| {
-            described(cell, args, |seen, oid, asked| constraints::constraint_definition(seen, oid, asked.pretty))
+            described(cell, args, |seen, oid, asked| {
+                Some(with_constants_named(seen, constraints::constraint_definition(seen, oid, asked.pretty)?))
+            })
         }),
         ("pg_get_indexdef", DataType::Utf8, |cell, args, _| {
             described(cell, args, |seen, oid, asked| indexes::index_definition(seen, oid, asked.number.unwrap_or(0), asked.pretty))
@@ -73,15 +73,6 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("obj_description", DataType::Utf8, comments::of_object),
         ("shobj_description", DataType::Utf8, comments::of_shared_object),
         ("col_description", DataType::Utf8, comments::of_column),
-        ("quire_class_name", DataType::Utf8, |cell, args, _| {
-            described(cell, args, |seen, oid, _| Some(if oid == 0 { "-".to_string() } else { seen.class_name(oid) }))
-        }),
-        ("quire_namespace_name", DataType::Utf8, |cell, args, _| {
-            described(cell, args, |seen, oid, _| {
-                let name = crate::postgres::oids::namespace_by_oid(seen.catalog, oid);
-                Some(name.unwrap_or_else(|| if oid == 0 { "-".to_string() } else { oid.to_string() }))
-            })
-        }),
         ("pg_encoding_to_char", DataType::Utf8, |cell, args, _| {
             described(cell, args, |_, n, _| Some(if n == 6 { "UTF8" } else { "" }.to_string()))
         }),
@@ -250,26 +241,6 @@ fn format_type(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef
     Ok(Arc::new(shown.finish()))
 }
 
-/// `regproc`: a function by its name or its oid, shown by name.
-fn function_name(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
-    let given = argument(args, 0)?;
-    let texts = text_of(given)?;
-    let (catalog, path) = (cell.catalog(), cell.settings().lock().search_path());
-    let of_user = |oid: i64| {
-        let function = catalog.functions.get(FunctionId(u32::try_from(oid).ok()?))?;
-        Some(shown_name(&catalog, &path, function))
-    };
-    let shown = texts.as_string::<i32>().iter().map(|text| {
-        let text = text?;
-        Some(match text.parse::<i64>() {
-            Ok(0) => "-".to_string(),
-            Ok(oid) => function_by_oid(oid).or_else(|| of_user(oid)).unwrap_or_else(|| text.to_string()),
-            Err(_) => text.to_string(),
-        })
-    });
-    Ok(Arc::new(shown.collect::<StringArray>()))
-}
-
 /// `pg_get_expr`: the catalogs keep expressions as text already.
 fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let Some(texts) = args.first() else { return Ok(repeat(None, rows)) };
@@ -277,7 +248,8 @@ fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     let texts = text_of(texts)?;
     let relations = cast(argument(args, 1)?, &DataType::Int64).map_err(|e| SqlError::internal(e.to_string()))?;
     let relations = relations.as_primitive::<Int64Type>();
-    let catalog = cell.get().catalog;
+    let scope = cell.get();
+    let (seen, catalog) = (Seen::of(&scope, &path), &scope.catalog);
     let shown = texts.as_string::<i32>().iter().enumerate().map(|(row, text)| {
         let text = text?;
         let is_bound = text == "DEFAULT" || text.starts_with("FOR VALUES ");
@@ -288,7 +260,7 @@ fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
             }
             false => text.to_string(),
         };
-        Some(user_types::named(&catalog, &path, text))
+        Some(user_types::named(catalog, &path, with_constants_named(&seen, text)))
     });
     Ok(Arc::new(shown.collect::<StringArray>()))
 }

@@ -7,7 +7,7 @@ use quire_types::{
     TableDef, ViewCheck, ViewDef,
 };
 
-use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
+use crate::base::builtin::{COLLATIONS, SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::updatable_views::has_instead;
 use crate::pg_catalog::rows::{Row, count, int, text};
@@ -42,6 +42,7 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
             ("form_of_use", text("UTF8")),
             ("default_collate_catalog", text(catalog.own_name())),
         ])],
+        "collations" | "collation_character_set_applicability" => COLLATIONS.map(|name| collation(catalog, name)).into(),
         "views" => views(seen),
         "sequences" => sequences::information_sequences(catalog),
         "table_constraints" => constraints(catalog),
@@ -62,6 +63,16 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
 
 fn yes_or_no(truth: bool) -> &'static str {
     if truth { "YES" } else { "NO" }
+}
+
+fn collation(catalog: &Catalog, name: &str) -> Row {
+    Row::from([
+        ("collation_catalog", text(catalog.own_name())),
+        ("collation_schema", text("pg_catalog")),
+        ("collation_name", text(name)),
+        ("pad_attribute", text("NO PAD")),
+        ("character_set_name", text("UTF8")),
+    ])
 }
 
 fn schemata(catalog: &Catalog) -> Vec<Row> {
@@ -267,10 +278,25 @@ fn constraints(catalog: &Catalog) -> Vec<Row> {
             row.insert("is_deferrable", yes_or_no(deferrable != Deferrable::Not));
             row.insert("initially_deferred", yes_or_no(deferrable == Deferrable::InitiallyDeferred));
             row.insert("enforced", text("YES"));
+            if kind == "UNIQUE" {
+                row.insert("nulls_distinct", yes_or_no(!is_unique_constraint(&constraint.kind)));
+            }
+            rows.push(row);
+        }
+        for (name, _) in not_null_checks(table) {
+            let mut row = constraint_row(catalog, table, &name);
+            row.extend(Row::from([("constraint_type", text("CHECK")), ("enforced", text("YES"))]));
+            row.extend(Row::from([("is_deferrable", text("NO")), ("initially_deferred", text("NO"))]));
             rows.push(row);
         }
     }
     rows
+}
+
+/// To the standard NOT NULL is a CHECK: the name that PostgreSQL makes up for each, and its column.
+fn not_null_checks(table: &TableDef) -> impl Iterator<Item = (String, &ColumnDef)> {
+    let columns = (1..).zip(&table.columns).filter(|(_, column)| !column.nullable);
+    columns.map(|(number, column): (usize, _)| (format!("{}_{}_{number}_not_null", table.schema.0, table.id.0), column))
 }
 
 /// UNIQUE with NULLS NOT DISTINCT.
@@ -398,6 +424,11 @@ fn checks(catalog: &Catalog) -> Vec<Row> {
             let ConstraintKind::Check(sql) = &constraint.kind else { continue };
             let mut row = constraint_name(catalog, table, &constraint.name);
             row.insert("check_clause", text(format!("({})", deparse::check(table, sql, false))));
+            rows.push(row);
+        }
+        for (name, column) in not_null_checks(table) {
+            let mut row = constraint_name(catalog, table, &name);
+            row.insert("check_clause", text(format!("{} IS NOT NULL", column.name)));
             rows.push(row);
         }
     }

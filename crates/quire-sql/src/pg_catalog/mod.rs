@@ -22,6 +22,7 @@ pub(crate) mod indexes;
 mod information;
 mod information_usage;
 mod locks;
+mod object_names;
 mod partitions;
 mod policies;
 mod procs;
@@ -76,6 +77,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     }
     session_functions::register(context, cell);
     functions::register(context, cell);
+    object_names::register(context, cell);
     access::register(context, cell);
     sequence_functions::register(context, cell);
     session_control::register(context, cell);

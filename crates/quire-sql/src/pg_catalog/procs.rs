@@ -105,3 +105,9 @@ pub(super) fn identity(catalog: &Catalog, oid: i64) -> Option<String> {
     let inputs = function.arguments.iter().filter(|a| a.mode != "t" && (a.mode != "o" || function.is_procedure));
     Some(shown(catalog, &inputs.collect::<Vec<_>>(), true))
 }
+
+/// The types of what a call gives it.
+pub(super) fn argument_types(oid: i64) -> Option<Vec<i64>> {
+    let given = FUNCTIONS.get(&oid)?.arguments.iter().filter(|argument| !matches!(argument.mode.as_str(), "o" | "t"));
+    Some(given.map(|argument| argument.ty).collect())
+}

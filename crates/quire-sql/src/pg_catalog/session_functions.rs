@@ -12,16 +12,9 @@ use quire_functions::quoted;
 use quire_types::{Notification, SqlType, row_types_named_in};
 
 use crate::SqlError;
-use crate::names::reg_casts::{self, RegType};
-use crate::names::resolver::Resolver;
-use crate::pg_catalog::function_oids::function_oid;
-use crate::pg_catalog::udf::{
-    Body, OfSession, argument, by_name, describe, flag, nothing, register_all, register_function, repeat, text_of, truths,
-};
-use crate::pg_catalog::{types, visible_catalog};
-use crate::postgres::builtin_types::{self, row_type_name};
-use crate::syntax::ast;
-use crate::syntax::routine_parser::routine_named;
+use crate::pg_catalog::udf::{Body, argument, describe, flag, nothing, register_all, register_function, repeat, text_of, truths};
+use crate::postgres::builtin_types::row_type_name;
+use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::transaction::scope::ScopeCell;
 
 /// Functions of advisory locks, and what they give; views of text are `void`. The session does what they say before it plans a statement
@@ -104,19 +97,10 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_is_in_recovery", DataType::Boolean, |_, _, n| Ok(truths(vec![false; n]))),
         ("txid_current", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
         ("pg_size_pretty", DataType::Utf8, |_, args, _| describe(args, |bytes| Some(size_pretty(bytes)))),
-        ("to_regclass", DataType::Utf8, |cell, args, _| by_name(args, |name| to_regclass(cell, name))),
-        ("to_regtype", DataType::Utf8, |cell, args, _| by_name(args, |name| to_regtype(cell, name))),
-        ("to_regnamespace", DataType::Utf8, |cell, args, _| {
-            by_name(args, |name| cell.get().catalog.schema_by_name(name).map(|s| s.name.clone()))
-        }),
     ];
     register_all(context, cell, functions);
     for (name, returns) in &ADVISORY_LOCKS {
         register_function(context, cell, name, returns.clone(), |_, _, _| Err(misplaced_lock()));
-    }
-    for (name, body) in OIDS {
-        let (returns, cell, signature) = (DataType::Int64, cell.clone(), Signature::any(1, Volatility::Volatile));
-        context.register_udf(ScalarUDF::from(OfSession { name, returns, body, cell, signature, passes_numbers: true }));
     }
     context.register_udf(ScalarUDF::from(TypeOf { signature: Signature::any(1, Volatility::Stable) }));
     context.register_udf(ScalarUDF::from(ArrayOfQuery { signature: Signature::any(1, Volatility::Immutable) }));
@@ -174,48 +158,6 @@ fn current_schemas(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<A
     Ok(Arc::new(builder.finish()))
 }
 
-fn to_regclass(cell: &ScopeCell, name: &str) -> Option<String> {
-    let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = visible_catalog::Seen::of(&scope, &path);
-    Some(seen.class_name(seen.class_oid(&ast::object_name(name).ok()?).ok()??))
-}
-
-fn to_regtype(cell: &ScopeCell, name: &str) -> Option<String> {
-    let Some(oid) = reg_casts::type_oid(name) else {
-        let (catalog, path) = (cell.catalog(), cell.settings().lock().search_path());
-        let oid = reg_casts::user_type_oid(name, &catalog, &path).ok()??;
-        // The types of relations' rows are called as these.
-        return Some(types::name_of(&catalog, &path, oid).unwrap_or_else(|| builtin_types::format_type(&catalog, oid, None)));
-    };
-    Some(builtin_types::format_type(&quire_types::Catalog::default(), oid, None))
-}
-
-/// Names as oids where only the run tells them: `$1::regclass`, `(schemaname || '.' || tablename)::regclass`.
-const OIDS: [(&str, Body); 5] = [
-    ("quire_class_oid", |cell, args, _| oids_of(RegType::Class, cell, args)),
-    ("quire_type_oid", |cell, args, _| oids_of(RegType::Type, cell, args)),
-    ("quire_namespace_oid", |cell, args, _| oids_of(RegType::Namespace, cell, args)),
-    ("quire_role_oid", |cell, args, _| oids_of(RegType::Role, cell, args)),
-    ("quire_proc_oid", |cell, args, _| {
-        let names = text_of(argument(args, 0)?)?;
-        let (catalog, path) = (cell.catalog(), cell.settings().lock().search_path());
-        let of_user = |name: &str| {
-            let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let found = resolver.find_routine(&routine_named(name).ok()?).ok()??;
-            Some(i64::from(found.id.0))
-        };
-        let oid = |name: &str| name.parse().ok().or_else(|| function_oid(name)).or_else(|| of_user(name));
-        Ok(Arc::new(names.as_string::<i32>().iter().map(|name| name.and_then(oid)).collect::<Int64Array>()))
-    }),
-];
-
-fn oids_of(ty: RegType, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlError> {
-    let names = text_of(argument(args, 0)?)?;
-    let (catalog, path) = (cell.get().catalog, cell.settings().lock().search_path());
-    let oids = names.as_string::<i32>().iter().map(|name| name.map(|name| ty.to_oid(name, &catalog, &path)).transpose());
-    Ok(Arc::new(oids.collect::<Result<Int64Array, SqlError>>()?))
-}
-
 /// As Postgres rounds it: the next unit from 10240 of the one before.
 fn size_pretty(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
@@ -257,8 +199,8 @@ impl ScalarUDFImpl for TypeOf {
 }
 
 fn type_name(field: &Field) -> String {
-    if let Some((ty, _)) = crate::planner::object_names::noted(field) {
-        return ty.to_string();
+    if field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| ty == "oid") {
+        return SqlType::Oid.name();
     }
     if let Some(ty) = SqlType::of_rows(field) {
         return ty.name();

@@ -79,12 +79,6 @@ pub(crate) fn describe(args: &[ArrayRef], of: impl Fn(i64) -> Option<String>) ->
     Ok(Arc::new(numbers.as_primitive::<Int64Type>().iter().map(|n| of(n?)).collect::<StringArray>()))
 }
 
-/// A function of a text.
-pub(super) fn by_name(args: &[ArrayRef], of: impl Fn(&str) -> Option<String>) -> Result<ArrayRef, SqlError> {
-    let names = text_of(argument(args, 0)?)?;
-    Ok(Arc::new(names.as_string::<i32>().iter().map(|n| of(n?)).collect::<StringArray>()))
-}
-
 pub(crate) fn flag(args: &[ArrayRef], position: usize, row: usize) -> bool {
     let Some(array) = args.get(position) else { return false };
     array.as_boolean_opt().is_some_and(|b| b.is_valid(row) && b.value(row))

@@ -19,28 +19,23 @@ use crate::names::reg_casts::OID;
 use crate::pg_catalog::{function_oids, udf};
 use crate::planner::operands::operand_field;
 use crate::postgres::relations::FIELD_CATALOG_TYPE;
-use crate::syntax::object_ids::NOTED;
 use crate::values::Home;
 
 pub(super) fn register(context: &SessionContext) {
     context.register_udf(ScalarUDF::from(Subscripts { signature: Signature::any(1, Volatility::Immutable) }));
     crate::table::row_places::version_udfs().into_iter().for_each(|udf| context.register_udf(udf));
-    for (ty, name) in NOTED.into_iter().chain([("oid", OID)]) {
-        context.register_udf(ScalarUDF::from(Oid { name, ty, signature: Signature::any(1, Volatility::Immutable) }));
-    }
+    context.register_udf(ScalarUDF::from(Oid { signature: Signature::any(1, Volatility::Immutable) }));
 }
 
-/// A number as an `oid`, a `regclass` or another of that kind.
+/// A number as an `oid`.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Oid {
-    name: &'static str,
-    ty: &'static str,
     signature: Signature,
 }
 
 impl ScalarUDFImpl for Oid {
     fn name(&self) -> &str {
-        self.name
+        OID
     }
 
     fn signature(&self) -> &Signature {
@@ -52,8 +47,8 @@ impl ScalarUDFImpl for Oid {
     }
 
     fn return_field_from_args(&self, _: ReturnFieldArgs) -> Result<FieldRef> {
-        let metadata = [(FIELD_CATALOG_TYPE.to_string(), self.ty.to_string())].into_iter().collect();
-        Ok(Arc::new(Field::new(self.name, DataType::Int64, true).with_metadata(metadata)))
+        let metadata = [(FIELD_CATALOG_TYPE.to_string(), "oid".to_string())].into_iter().collect();
+        Ok(Arc::new(Field::new(OID, DataType::Int64, true).with_metadata(metadata)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -11,6 +11,7 @@ use quire_types::{SqlType, ViewDef};
 use crate::names::resolver::Resolver;
 use crate::names::view_references::written;
 use crate::pg_catalog::deparse::{Printer, as_written};
+use crate::pg_catalog::object_names::with_constants_named;
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::syntax::identifiers::fold;
 
@@ -18,7 +19,7 @@ use crate::syntax::identifiers::fold;
 pub(super) fn definition(seen: &Seen<'_>, view: &ViewDef, pretty: bool) -> String {
     let Some(query) = written(view) else { return format!(" {};", as_written(&view.sql)) };
     let set_out = Writer::new(seen, &query, pretty).and_then(|writer| writer.query(&query, view));
-    set_out.unwrap_or_else(|| format!(" {};", as_written(&query.to_string())))
+    with_constants_named(seen, set_out.unwrap_or_else(|| format!(" {};", as_written(&query.to_string()))))
 }
 
 /// A relation in FROM.

@@ -12,7 +12,7 @@ use datafusion::common::Result;
 use datafusion_pg_catalog::pg_catalog::{ArrowTable, PgCatalogStaticTables};
 use parking_lot::Mutex;
 
-use crate::base::builtin::PG_CATALOG;
+use crate::base::builtin::{COLLATIONS, PG_CATALOG};
 use crate::postgres::relations::Relation;
 
 /// The library's rows as the relation's columns; `None` for relations that have only rows of ours.
@@ -79,13 +79,20 @@ fn brought(relation: &Relation, table: &ArrowTable) -> Result<RecordBatch> {
     Ok(filter_record_batch(&batch, &kept(&given)?)?)
 }
 
-/// What belongs to schemas that are not here is left out.
+/// From here on the library's types are the rows of its views, which are other ones than ours.
+const FIRST_VIEW_OID: i32 = 12_000;
+
+/// What is not here is left out: other schemas, those types, the collations of languages.
 fn kept(given: &RecordBatch) -> Result<BooleanArray> {
     let namespace = given.schema().fields().iter().position(|f| f.name().ends_with("namespace"));
     let namespace = namespace.map(|i| cast(given.column(i), &DataType::Int32)).transpose()?;
+    let types = given.column_by_name("typname").and(given.column_by_name("oid")).map(|oids| cast(oids, &DataType::Int32)).transpose()?;
+    let collations = given.column_by_name("collname").map(|names| cast(names, &DataType::Utf8)).transpose()?;
     let keep = (0..given.num_rows()).map(|row| {
         let ours = namespace.as_ref().is_none_or(|n| n.as_primitive::<Int32Type>().value(row) == PG_CATALOG.0 as i32);
-        Some(ours)
+        let is_of_view = types.as_ref().is_some_and(|oids| oids.as_primitive::<Int32Type>().value(row) >= FIRST_VIEW_OID);
+        let is_of_language = collations.as_ref().is_some_and(|names| !COLLATIONS.contains(&names.as_string::<i32>().value(row)));
+        Some(ours && !is_of_view && !is_of_language)
     });
     Ok(keep.collect())
 }

@@ -110,7 +110,7 @@ impl Session {
                 Some(query::plan_shown(&self.statement.context, nulls).await?.columns)
             }
             Statement::Insert(insert) => match self.statement.insert_returning(insert)? {
-                Some(returning) => Some(self.statement.returning_columns(returning).await?),
+                Some(returning) => Some(self.statement.returning_columns(returning, parameters).await?),
                 None => None,
             },
             Statement::Update(update) => {

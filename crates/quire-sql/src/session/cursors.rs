@@ -142,7 +142,8 @@ impl Session {
         let columns = cursor.columns.clone();
         let stream = wanted_rows(cursor.rows.clone(), wanted, columns.len());
         let style = self.statement.in_force().planning.style;
-        Rows { columns, style, stream, tag: "FETCH", counted: true, run: Run { is_binary: cursor.is_binary, ..Run::default() } }
+        let run = Run { is_binary: cursor.is_binary, ..self.statement.run_of(&columns) };
+        Rows { columns, style, stream, tag: "FETCH", counted: true, run }
     }
 
     /// CLOSE name, CLOSE ALL.

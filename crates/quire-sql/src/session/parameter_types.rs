@@ -13,6 +13,7 @@ use quire_types::{ArgumentMode, Catalog, PolicyCommand, SqlType};
 use crate::SqlError;
 use crate::base::result::WireType;
 use crate::names::functions::{Given, choose, is_polymorphic, value_type};
+use crate::names::reg_casts::is_oid;
 use crate::names::user_function::ARGUMENT;
 use crate::planner::query;
 use crate::planner::wire_type::wire_type;
@@ -188,10 +189,6 @@ fn from_casts(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
         }
         ControlFlow::Continue(())
     });
-}
-
-fn is_oid(ty: &DataType) -> bool {
-    matches!(ty, DataType::Custom(name, _) if name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold(name) == "oid"))
 }
 
 /// LIMIT and OFFSET of all queries in it.

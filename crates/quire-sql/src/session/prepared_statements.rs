@@ -12,7 +12,7 @@ use crate::SqlError;
 use crate::base::result::{ParamValue, WireType};
 use crate::dml::point_statements;
 use crate::dml::response::Response;
-use crate::names::reg_casts::RegType;
+use crate::names::reg_casts::is_oid;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
 use crate::syntax::casts::ast_type;
@@ -80,8 +80,11 @@ impl Session {
     pub(crate) async fn prepare_named(&mut self, name: &Ident, types: &[DataType], statement: Statement) -> Result<Response, SqlError> {
         let name = fold(name);
         self.check_statement_name(&name)?;
-        if !matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)) {
-            return Err(SqlError::syntax("only SELECT, INSERT, UPDATE and DELETE can be prepared"));
+        if !matches!(
+            statement,
+            Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_)
+        ) {
+            return Err(SqlError::syntax("only SELECT, INSERT, UPDATE, DELETE and MERGE can be prepared"));
         }
         self.enter_scope().await?;
         let types = self.statement.types_named(types.to_vec())?;
@@ -159,19 +162,12 @@ impl Session {
 
 fn wire_type(data_type: &DataType) -> Result<Option<WireType>, SqlError> {
     match data_type {
-        DataType::Array(ast::ArrayElemTypeDef::SquareBracket(item, _)) if RegType::of(item) == Some(RegType::Oid) => {
-            Ok(Some(WireType::Oids))
-        }
+        DataType::Array(ast::ArrayElemTypeDef::SquareBracket(item, _)) if is_oid(item) => Ok(Some(WireType::Oids)),
         DataType::Unspecified => Ok(None),
         other => match type_names::sql_type(other) {
             Ok(ty) => Ok(Some(WireType::of(ty))),
             Err(_) if other.to_string().eq_ignore_ascii_case("unknown") => Ok(None),
-            Err(error) => match RegType::of(other) {
-                Some(RegType::Oid) => Ok(Some(WireType::Oid)),
-                // Names, and numbers in quotes.
-                Some(_) => Ok(Some(WireType::Scalar(SqlType::Text))),
-                None => Err(error),
-            },
+            Err(error) => Err(error),
         },
     }
 }

@@ -2,7 +2,7 @@
 //! and back.
 //!
 //! Each has to do with one row that it names by a key, or with a few that it gives, and computes nothing but sums. Nobody's function is called, and
-//! nothing of the table's own is evaluated or looked up for it. Should such a statement want a plan after all, that is made and run elsewhere.
+//! nothing of the table's own is evaluated for it, or looked up but by a key. Should such a statement want a plan after all, that is made and run elsewhere.
 
 use std::sync::Arc;
 
@@ -78,6 +78,7 @@ impl Session {
         let Some((table, alias)) = self.named_in(table) else { return false };
         names_row(selection, &table, &alias)
             && has_columns_only(&table)
+            && !table.constraints.iter().any(|constraint| matches!(constraint.kind, ConstraintKind::ForeignKey { .. }))
             && !is_referenced(&table, &self.statement.cell.get().catalog)
             && self.ends_briefly()
     }
@@ -133,7 +134,7 @@ fn is_sum(expr: &Expr) -> bool {
 
 /// Whether a new row is what the statement gives, and numbers of sequences.
 fn has_columns_only(table: &TableDef) -> bool {
-    let is_plain = |kind: &ConstraintKind| !matches!(kind, ConstraintKind::Check(_) | ConstraintKind::ForeignKey { .. });
+    let is_plain = |kind: &ConstraintKind| !matches!(kind, ConstraintKind::Check(_));
     let is_cheap = |default: &String| default_sequence(default).is_some() || says_now(default);
     table.constraints.iter().all(|constraint| is_plain(&constraint.kind))
         && table

@@ -22,7 +22,7 @@ use crate::session::procedural::host::shown;
 use crate::session::procedural::types::{KnownTo, row_type};
 use crate::session::procedural::values::{from_array, to_array};
 use crate::transaction::row_events::Operation;
-use crate::values::{ColumnBuilder, Style};
+use crate::values::{ColumnBuilder, Home};
 use crate::{SqlError, values};
 
 /// Reads the body of a function in PL/pgSQL, with the checks that CREATE FUNCTION does.
@@ -131,7 +131,7 @@ impl Session {
             return Ok(Arc::new(parts.map_err(internal)?));
         }
         let array: ArrayRef = match &value.datum {
-            Datum::Row(_) => Arc::new(StringViewArray::from(vec![shown(value, Style::default())?])),
+            Datum::Row(_) => Arc::new(StringViewArray::from(vec![shown(value, &Home::unknown())?])),
             _ => to_array(value)?,
         };
         if array.data_type() == field.data_type() {

@@ -28,7 +28,7 @@ use crate::session::transaction_block::Block;
 use crate::syntax::casts::ast_type;
 use crate::syntax::pg_statement::Command;
 use crate::syntax::source_text::SourceText;
-use crate::values::{Arrays, Shape, write_styled};
+use crate::values::{Arrays, Home, Shape, named, write_styled};
 
 /// Pairs of types whose casts a session keeps.
 const CASTS_MAX: usize = 1000;
@@ -189,8 +189,7 @@ impl Host for SessionHost<'_> {
     }
 
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error> {
-        let style = self.session.statement.in_force().planning.style;
-        shown(value, style).map_err(inner)
+        shown(value, &self.session.statement.statement_home()).map_err(inner)
     }
 
     fn type_named(&mut self, name: &str) -> Result<Type, Error> {
@@ -365,20 +364,24 @@ impl Host for SessionHost<'_> {
 }
 
 /// A value as text. `None` for NULL.
-pub(crate) fn shown(value: &Value, style: crate::values::Style) -> Result<Option<String>, SqlError> {
+pub(crate) fn shown(value: &Value, home: &Home<'_>) -> Result<Option<String>, SqlError> {
     let row = match &value.datum {
         Datum::Null => return Ok(None),
         Datum::Int(number) => return Ok(Some(number.to_string())),
         Datum::Row(row) => row,
         _ => {
             let mut text = vec![];
-            write_styled(&to_array(value)?, 0, value.ty, style, &mut text);
+            let mut array = to_array(value)?;
+            if let SqlType::Reg(_) = value.ty.element().unwrap_or(value.ty) {
+                array = named(&array, &value.ty.field("", true), home)?;
+            }
+            write_styled(&array, 0, value.ty, home.style(), &mut text);
             return Ok(Some(String::from_utf8_lossy(&text).into_owned()));
         }
     };
     let mut fields = vec![];
     for (_, value) in &row.fields {
-        let text = shown(value, style)?;
+        let text = shown(value, home)?;
         let is_plain =
             |text: &str| !text.is_empty() && !text.contains(|c: char| matches!(c, '(' | ')' | ',' | '"' | '\\') || c.is_ascii_whitespace());
         fields.push(match text {

@@ -18,14 +18,7 @@ use crate::syntax::parse;
 use crate::syntax::type_names::{domain_of, sql_type};
 
 /// Types of PostgreSQL's that are another by their values.
-const KEPT_AS: [(&str, SqlType); 6] = [
-    ("refcursor", SqlType::Text),
-    ("name", SqlType::Text),
-    ("regclass", SqlType::Text),
-    ("regtype", SqlType::Text),
-    ("regproc", SqlType::Text),
-    ("oid", SqlType::Int8),
-];
+const KEPT_AS: [(&str, SqlType); 3] = [("refcursor", SqlType::Text), ("name", SqlType::Text), ("oid", SqlType::Int8)];
 
 impl StatementContext {
     /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.

@@ -24,6 +24,7 @@ pub(crate) fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> Value {
         DataType::Int32 => Datum::Int(array.as_primitive::<Int32Type>().value(row).into()),
         DataType::Int64 if matches!(ty, SqlType::Int8) => Datum::Int(array.as_primitive::<Int64Type>().value(row)),
         DataType::Float64 => Datum::Float(array.as_primitive::<Float64Type>().value(row)),
+        DataType::Utf8View if matches!(ty, SqlType::Reg(_)) => return from_array(array, row, SqlType::Text),
         DataType::Utf8View => Datum::Text(array.as_string_view().value(row).into()),
         DataType::Struct(fields) if matches!(ty, SqlType::Composite(_)) => {
             let columns = array.as_struct().columns();
