@@ -31,11 +31,7 @@ pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str>
 
 /// Defects that are known, each with words that are in every statement which runs into it, or in its error. Those are left out, so that a
 /// run finds what is new, and the short one passes. Take a line out when its defect is gone; `QUIRE_RANDOM_GAPS=1` tries all of them.
-const GAPS: &[(&str, &[&str])] = &[
-    ("a table without columns has no partition by a sub-query", &["All partition by columns should have an ordering"]),
-    ("windows over keys that joins have sorted fail", &[" OVER (PARTITION BY", " JOIN "]),
-    ("windows take no columns of the query around them", &["Window expressions should not contain a mixed of outer references"]),
-];
+const GAPS: &[(&str, &[&str])] = &[];
 
 /// Why a statement or an error is left out, if it is.
 pub(crate) fn gap(text: &str) -> Option<&'static str> {

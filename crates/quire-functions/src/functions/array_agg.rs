@@ -20,6 +20,16 @@ pub(super) fn array_agg() -> AggregateUDF {
     AggregateUDF::from(ArrayAgg { function: array_agg_udaf() })
 }
 
+/// The function's accumulator. The planner turns an aggregate round to use the order that rows have; with DISTINCT the values are sorted
+/// at the end, and would stay turned.
+pub(super) fn in_asked_order(function: &AggregateUDF, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+    if !(args.is_distinct && args.is_reversed) {
+        return function.accumulator(args);
+    }
+    let order: Vec<_> = args.order_bys.iter().map(|key| key.reverse()).collect();
+    function.accumulator(AccumulatorArgs { order_bys: &order, is_reversed: false, ..args })
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ArrayAgg {
     function: Arc<AggregateUDF>,
@@ -55,7 +65,7 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Gathering { inner: self.function.accumulator(args)? }))
+        Ok(Box::new(Gathering { inner: in_asked_order(&self.function, args)? }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {

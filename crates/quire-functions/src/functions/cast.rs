@@ -18,7 +18,7 @@ use quire_types::{SqlType, TypeId, is_range};
 
 use super::call_name::call_name;
 use super::clock::home_of;
-use super::native::{is_decimal, is_float, is_int, sql_error};
+use super::native::{is_float, is_int, sql_error};
 use crate::values::Home;
 use crate::values::exact::Sign;
 use crate::{SqlError, values};
@@ -71,6 +71,7 @@ pub(super) fn is_noted(ty: SqlType) -> bool {
         SqlType::Numeric { precision, .. } => precision < 38,
         SqlType::Exact(digits) => digits.is_some(),
         SqlType::Array(item) => is_noted(item.ty()),
+        SqlType::Reg(_) => true,
         ty => ty.is_noted_text(),
     }
 }
@@ -98,7 +99,8 @@ fn is_plain(from: &DataType, to: SqlType) -> bool {
         SqlType::Int4 => matches!(from, DataType::Int16),
         SqlType::Int8 => matches!(from, DataType::Int16 | DataType::Int32),
         SqlType::Float8 => is_int(from) || is_float(from),
-        SqlType::Numeric { .. } => is_int(from) || is_decimal(from),
+        // Of a cast that rounds, the planner compares what was there before.
+        SqlType::Numeric { scale, .. } => is_int(from) || matches!(from, DataType::Decimal128(_, given) if *given <= scale),
         _ => false,
     }
 }
@@ -166,7 +168,7 @@ impl ScalarUDFImpl for PgCast {
         {
             let field = Field::new("", from, true).with_metadata(noted.as_ref().map(FieldMetadata::to_hashmap).unwrap_or_default());
             let target = resolved(target_of(Some(name))?, &field, Some(value));
-            if target.is_noted_text() || matches!(target, SqlType::Exact(Some(_))) {
+            if target.is_noted_text() || matches!(target, SqlType::Exact(Some(_)) | SqlType::Reg(_)) {
                 return Ok(ExprSimplifyResult::Original(args));
             }
             // What is no such value is an error where it is asked for, which may be nowhere.

@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{ArrayRef, StringViewArray, TimestampMicrosecondArray};
 use arrow::datatypes::DataType;
@@ -20,6 +20,7 @@ use super::native::sql_error;
 use super::overloads::{Function, Gives, Kind, form};
 use super::result_limits::Memory;
 use super::session_config::in_configuration;
+use crate::values::ObjectNames;
 use crate::values::timetz::ZonedTime;
 use crate::values::{Home, Style};
 
@@ -106,29 +107,42 @@ pub fn home_of(config: &ConfigOptions) -> Home<'_> {
     };
     let home = home.styled(config.extensions.get::<InStyle>().map(|style| style.0).unwrap_or_default());
     match config.extensions.get::<InTypes>() {
-        Some(types) => home.with_types_of(types.catalog()),
+        Some(types) => types.known_at(home),
         None => home,
     }
 }
 
 /// The types that there are, as a session's statement sees them: those that users define, and those of relations' rows. All clones tell the same.
 #[derive(Clone, Debug, Default)]
-pub struct InTypes(Arc<Mutex<Arc<Catalog>>>);
+pub struct InTypes {
+    catalog: Arc<Mutex<Arc<Catalog>>>,
+    objects: Arc<OnceLock<Arc<dyn ObjectNames>>>,
+}
 
 impl InTypes {
     /// Those that users define, as the statement under way sees them.
     pub fn get(&self) -> Arc<UserTypes> {
-        self.0.lock().types.clone()
+        self.catalog.lock().types.clone()
     }
 
     /// The catalog that has them.
     pub fn catalog(&self) -> Arc<Catalog> {
-        self.0.lock().clone()
+        self.catalog.lock().clone()
+    }
+
+    /// A home that knows these types, and the names of things.
+    pub fn known_at<'a>(&self, home: Home<'a>) -> Home<'a> {
+        home.with_types_of(self.catalog()).with_names_of(self.objects.get().cloned())
+    }
+
+    /// Says who knows the session's names of things, if nobody has said so.
+    pub fn name_objects_by(&self, objects: Arc<dyn ObjectNames>) {
+        self.objects.get_or_init(|| objects);
     }
 
     /// A statement begins that sees these.
     pub fn set(&self, catalog: Arc<Catalog>) {
-        *self.0.lock() = catalog;
+        *self.catalog.lock() = catalog;
     }
 }
 

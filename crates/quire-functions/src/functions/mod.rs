@@ -130,6 +130,9 @@ pub use rows::{PART, ROW, TYPED_ROW, first_row, only_value, present};
 mod term;
 pub use term::{DOMAIN, TERM};
 
+mod float_extremes;
+pub use float_extremes::float_extreme;
+
 mod aggregates;
 pub use aggregates::OF_REALS;
 mod bits;

@@ -69,7 +69,9 @@ impl AggregateUDFImpl for Moving {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        let is_exact = EXACT.contains(&self.name()) || !args.expr_fields.iter().any(|field| field.data_type().is_floating());
+        let has_floats = args.expr_fields.iter().any(|field| field.data_type().is_floating());
+        // That one does not know when no value is left.
+        let is_exact = EXACT.contains(&self.name()) || !has_floats && self.name() != "bit_xor";
         let template = Template::of(&self.function, &args);
         if is_exact {
             let subtracting = self.function.create_sliding_accumulator(args)?;
@@ -103,8 +105,9 @@ impl AggregateUDFImpl for Moving {
         self.function.supports_null_handling_clause()
     }
 
+    /// Others are NULL until the first value comes, and the planner would take that for the end of their order.
     fn set_monotonicity(&self, data_type: &DataType) -> SetMonotonicity {
-        self.function.inner().set_monotonicity(data_type)
+        if self.function.is_nullable() { SetMonotonicity::NotMonotonic } else { self.function.inner().set_monotonicity(data_type) }
     }
 }
 

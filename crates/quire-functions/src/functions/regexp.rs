@@ -178,7 +178,8 @@ fn refused(error: &regex::Error) -> SqlError {
 pub fn is_own_pattern(pattern: &str) -> bool {
     let escapes =
         pattern.as_bytes().windows(2).any(|pair| pair[0] == b'\\' && (b"mMyYZ".contains(&pair[1]) || (b'1'..=b'9').contains(&pair[1])));
-    escapes || ["(?=", "(?!", "(?<", "***", "[[:<:]]", "[[:>:]]"].iter().any(|mark| pattern.contains(mark))
+    // The planner makes LIKE of simple ones, and forgets that a backslash means something there.
+    escapes || [r"\\", "(?=", "(?!", "(?<", "***", "[[:<:]]", "[[:>:]]"].iter().any(|mark| pattern.contains(mark))
 }
 
 /// What Postgres says of a pattern that does not compile, for the crate's reason.

@@ -10,6 +10,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
 
+use super::array_agg::in_asked_order;
 use super::native::sql_error;
 use super::result_limits::requested;
 use crate::values::VALUE_BYTES_MAX;
@@ -41,7 +42,7 @@ impl AggregateUDFImpl for Bounded {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(BoundedText { inner: self.function.accumulator(args)? }))
+        Ok(Box::new(BoundedText { inner: in_asked_order(&self.function, args)? }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {

@@ -136,6 +136,7 @@ impl StatementContext {
 pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progress>) -> Result<CopyOut, SqlError> {
     let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
     let binary = matches!(options.format, CopyFormat::Binary);
+    let rows = rows.in_formats(&vec![binary; fields.len()]);
     let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style)?;
     let count = Arc::new(AtomicU64::new(0));
     let counted = count.clone();

@@ -155,6 +155,7 @@ impl StatementContext {
             self.check_policies(checks.as_ref(), rows).await?;
         }
         let alias = alias.unwrap_or_else(|| Ident::with_quote('"', &shown.name));
+        let mut replaced = 0;
         let written = match on {
             Some(OnInsert::OnConflict(_)) if table.is_partitioned() && view.is_some() => {
                 return Err(SqlError::unsupported("ON CONFLICT through a view of a partitioned table"));
@@ -164,7 +165,9 @@ impl StatementContext {
             }
             Some(OnInsert::OnConflict(on)) => {
                 let target = self.target_of(table.clone(), Some(alias.clone())).through(relation.view.clone());
-                self.insert_on_conflict(target, rows, on, transaction).await?
+                let written = self.insert_on_conflict(target, rows, on, transaction).await?;
+                replaced = written.iter().rev().skip(1).map(RecordBatch::num_rows).sum();
+                written
             }
             _ => self.insert_batches(&table, rows, "INSERT", transaction).await?,
         };
@@ -176,7 +179,7 @@ impl StatementContext {
                 seen.push(self.as_shown(view, rows).await?);
             }
         }
-        let returning = returning.map(|items| (Returning { table: shown, alias, items, joined: vec![] }, seen));
+        let returning = returning.map(|items| (Returning { table: shown, alias, items, joined: vec![], replaced }, seen));
         Ok(Written { what: "INSERT", count, returning })
     }
 
@@ -186,7 +189,7 @@ impl StatementContext {
         let table = self.insert_table(insert)?;
         let own_name = || Ident::with_quote('"', &table.name);
         let alias = insert.table_alias.as_ref().map_or_else(own_name, |a| a.alias.clone());
-        Ok(Some(Returning { table, alias, items: items.clone(), joined: vec![] }))
+        Ok(Some(Returning { table, alias, items: items.clone(), joined: vec![], replaced: 0 }))
     }
 
     /// Writes a query's rows; `targets` are the table positions of the query's columns.

@@ -28,6 +28,7 @@ pub(crate) mod prepared_point;
 pub(crate) mod response;
 pub(crate) mod returning;
 pub(crate) mod returning_from;
+mod returning_system;
 pub(crate) mod reused_ctes;
 pub(crate) mod row_sink;
 pub(crate) mod rows_to_queue_for;

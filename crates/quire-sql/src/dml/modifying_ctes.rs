@@ -119,7 +119,7 @@ impl StatementContext {
         Ok(match (main, changes.into_iter().last()) {
             (Some(main), _) => Some(query::plan(&self.context, main).await?.columns),
             (None, Some(change)) => match Box::pin(self.returning_of(change.statement, change.with)).await? {
-                Some(returning) => Some(self.returning_columns(returning).await?),
+                Some(returning) => Some(self.returning_columns(returning, &[]).await?),
                 None => None,
             },
             (None, None) => None,

@@ -44,7 +44,8 @@ pub(crate) const POSITION: &str = "quire:position";
 const EXCLUDED: &str = "excluded";
 
 impl StatementContext {
-    /// Inserts rows, or does what the clause says about those that conflict. The rows that were inserted or changed, as they are now.
+    /// Inserts rows, or does what the clause says about those that conflict. The rows that were changed, as they are now, and in the last
+    /// batch those that were inserted.
     pub(crate) async fn insert_on_conflict(
         &mut self,
         target: Target,
@@ -81,6 +82,8 @@ impl StatementContext {
         };
         let keys: Vec<Arc<UniqueKey>> = keys.into_iter().map(Arc::new).collect();
         let mut writer = self.writer(&table, "INSERT", transaction).await?.deferring();
+        // Also those that will meet a row.
+        writer.check(&rows)?;
         let mut met = RoaringTreemap::new();
         let mut changed = vec![];
         match on.action {

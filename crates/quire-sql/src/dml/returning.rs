@@ -13,13 +13,14 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::base::result::OutputColumn;
+use crate::base::result::{OutputColumn, WireType};
 use crate::dml::response::Response;
 use crate::dml::returning_from::Joined;
+use crate::dml::returning_system;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::column_names::marked;
-use crate::syntax::queries;
+use crate::syntax::{bound_parameters, queries};
 
 /// A statement's RETURNING.
 pub(crate) struct Returning {
@@ -29,6 +30,8 @@ pub(crate) struct Returning {
     pub(crate) items: Vec<SelectItem>,
     /// FROM's or USING's relations, which it may name too.
     pub(crate) joined: Vec<Joined>,
+    /// How many of the first rows are gone, or have taken the place of one that ON CONFLICT met.
+    pub(crate) replaced: usize,
 }
 
 impl Returning {
@@ -78,7 +81,13 @@ impl StatementContext {
     }
 
     /// The columns of a RETURNING, before it has rows.
-    pub(crate) async fn returning_columns(&self, returning: Returning) -> Result<Arc<Vec<OutputColumn>>, SqlError> {
+    pub(crate) async fn returning_columns(
+        &self,
+        mut returning: Returning,
+        parameters: &[WireType],
+    ) -> Result<Arc<Vec<OutputColumn>>, SqlError> {
+        bound_parameters::name_returned(&mut returning.items);
+        bound_parameters::as_nulls(&mut returning.items, parameters);
         Ok(self.plan_returning(returning, vec![]).await?.columns)
     }
 
@@ -114,11 +123,15 @@ impl StatementContext {
     }
 
     async fn plan_returning(&self, returning: Returning, rows: Vec<RecordBatch>) -> Result<query::Query, SqlError> {
-        let Returning { table, alias, items, joined } = returning;
+        let Returning { table, alias, items, joined, replaced } = returning;
         let schema = table.arrow_schema_nullable();
         if !joined.is_empty() {
             return Box::pin(self.plan_joined(items, (alias, schema), &joined, &rows)).await;
         }
+        let (items, (schema, rows)) = match returning_system::renamed(&items, &table, &alias)? {
+            Some(items) => (items, returning_system::beside(&table, rows, replaced)?),
+            None => (items, (schema, rows)),
+        };
         let rows = rows.into_iter().map(|batch| RecordBatch::try_new(schema.clone(), batch.columns().to_vec()));
         let rows = rows.collect::<Result<Vec<_>, _>>().map_err(|e| SqlError::internal(e.to_string()))?;
         let provider = MemTable::try_new(schema, vec![rows]).map_err(datafusion_error)?;

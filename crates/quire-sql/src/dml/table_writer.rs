@@ -183,8 +183,7 @@ impl TableWriter {
         if rows.num_rows() == 0 {
             return Ok(());
         }
-        check_not_null(&self.target.table, &rows)?;
-        check_constraints(&self.target, &rows)?;
+        self.check(&rows)?;
         check_places(&self.target, &rows)?;
         let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
         let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
@@ -197,6 +196,12 @@ impl TableWriter {
             self.write_segment().await?;
         }
         Ok(())
+    }
+
+    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
+    pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
+        check_not_null(&self.target.table, rows)?;
+        check_constraints(&self.target, rows)
     }
 
     /// For an UPDATE of a whole table of which this is a partition: rows may become another's.

@@ -234,7 +234,8 @@ impl StatementContext {
             }
         };
         let shown = view.as_ref().map_or(&table, |view| &view.shown).clone();
-        let returning = returning.map(|items| Returning { table: shown, alias, items, joined });
+        let replaced = if set.is_some() { 0 } else { usize::MAX };
+        let returning = returning.map(|items| Returning { table: shown, alias, items, joined, replaced });
         if let Some(view) = view.as_ref().filter(|view| view.is_triggered) {
             return self.change_instead(view, set.as_deref(), found, returning, transaction).await;
         }
@@ -334,7 +335,7 @@ impl StatementContext {
             None => vec![],
         };
         let table = view.map_or(table, |view| view.shown.clone());
-        Ok(Some(Returning { table, alias, items, joined }))
+        Ok(Some(Returning { table, alias, items, joined, replaced: 0 }))
     }
 
     /// The columns of a statement that changes rows; `None` without RETURNING.
@@ -344,7 +345,7 @@ impl StatementContext {
         parameters: &[WireType],
     ) -> Result<Option<Arc<Vec<OutputColumn>>>, SqlError> {
         match self.change_returning(change, parameters).await? {
-            Some(returning) => self.returning_columns(returning).await.map(Some),
+            Some(returning) => self.returning_columns(returning, parameters).await.map(Some),
             None => Ok(None),
         }
     }

@@ -8,11 +8,13 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, JoinType, LogicalPlan};
 use quire_functions::functions::{CAST, ENUM_RANGE, LISTED, STACKED};
-use quire_types::{SqlType, TableDef};
+use quire_types::{Reg, SqlType, TableDef};
 
 use crate::base::result::WireType;
+use crate::names::reg_casts::given_by_name;
 use crate::planner::operands::operand_field;
 use crate::planner::wire_type::wire_type;
+use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::syntax::normalize::PRECISION;
 use crate::table::provider::QuireTable;
 
@@ -45,6 +47,17 @@ pub(crate) fn wire_type_of(plan: &LogicalPlan, column: usize) -> Option<WireType
         }
         _ => None,
     }
+}
+
+/// What the texts of a column are the names of, if they are a `regclass` or one of its kind to PostgreSQL. The catalogs have functions by
+/// their names, and `pg_typeof` and `to_regclass` give names.
+pub(crate) fn named_objects(plan: &LogicalPlan, column: usize) -> Option<Reg> {
+    let field = plan.schema().fields().get(column).filter(|field| field.data_type().is_string())?;
+    if field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| ty == Reg::Proc.name()) {
+        return Some(Reg::Proc);
+    }
+    let Expr::ScalarFunction(call) = uncast(origin(plan, column)?.0) else { return None };
+    given_by_name(call.func.name())
 }
 
 /// The composite type of what a call gives, which is that of what `greatest` and `least` choose among.
@@ -143,7 +156,7 @@ fn named_column<'a>(expr: &Expr, input: &'a LogicalPlan) -> Option<(&'a Arc<Tabl
 }
 
 /// The expression from which a column comes, and what it is over.
-pub(super) fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
+fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
     match plan {
         LogicalPlan::Projection(projection) => match plain(projection.expr.get(column)?) {
             Expr::Column(named) => origin(&projection.input, projection.input.schema().maybe_index_of_column(named)?),

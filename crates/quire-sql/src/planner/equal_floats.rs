@@ -16,7 +16,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SortExpr, lit, when,
 };
-use quire_functions::functions::{CANONICAL, canonical, canonical_array, equal_to, has_twins, shows_digits};
+use quire_functions::functions::{CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twins, shows_digits};
 use quire_optimizer::{contains_node, varies};
 
 use crate::planner::sort_keys::SortKey;
@@ -253,9 +253,27 @@ fn keyed(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             Ok(Transformed::new_transformed(LogicalPlan::Sort(sort), is_changed))
         }
         LogicalPlan::Window(_) => SORT_KEY.windows(node),
-        LogicalPlan::Aggregate(aggregate) => grouped(aggregate),
+        LogicalPlan::Aggregate(aggregate) => grouped(with_extremes(aggregate)?),
         other => Ok(Transformed::no(other)),
     }
+}
+
+/// Groups with the `min` and `max` that know NaN and infinities. They have the names and types that they had.
+fn with_extremes(mut aggregate: Aggregate) -> Result<Aggregate> {
+    let is_of_floats = |call: &AggregateFunction| {
+        matches!(call.func.name(), "min" | "max") && call.params.args[0].get_type(aggregate.input.schema()).is_ok_and(|ty| ty.is_floating())
+    };
+    let ours = |expr: Expr| match expr {
+        Expr::AggregateFunction(call) if is_of_floats(&call) => {
+            Ok(Transformed::yes(Expr::AggregateFunction(AggregateFunction { func: float_extreme(call.func), ..call })))
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    if !aggregate.group_expr.is_empty() {
+        let functions = aggregate.aggr_expr.iter().map(|expr| Ok(expr.clone().transform_up(ours)?.data));
+        aggregate.aggr_expr = functions.collect::<Result<_>>()?;
+    }
+    Ok(aggregate)
 }
 
 fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {

@@ -8,13 +8,14 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{ScalarFunction, WindowFunction};
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, WindowFrame, WindowFrameBound, WindowFrameUnits, cast,
+    BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, WindowFrame, WindowFrameUnits, cast,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{cast_udf, exact, is_exact, operators};
 use quire_types::SqlType;
 
 use crate::planner::operands::Side;
+use crate::planner::window_keys::has_distance;
 
 /// Digits that 128 bits hold whatever they are.
 const DIGITS_MAX: i64 = 38;
@@ -166,14 +167,9 @@ pub(super) fn is_misplanned(expr: &Expr, schema: &DFSchema) -> bool {
 /// groups of equal rows where no distance is given.
 fn is_range(window: &WindowFunction, schema: &DFSchema) -> bool {
     let params = &window.params;
-    let has_distance = |bound: &WindowFrameBound| match bound {
-        WindowFrameBound::Preceding(distance) | WindowFrameBound::Following(distance) => !distance.is_null(),
-        WindowFrameBound::CurrentRow => false,
-    };
     params.window_frame.units == WindowFrameUnits::Range
         && params.order_by.first().is_some_and(|sorted| sorted.expr.get_type(schema).is_ok_and(|ty| is_exact(&ty)))
-        && !has_distance(&params.window_frame.start_bound)
-        && !has_distance(&params.window_frame.end_bound)
+        && !has_distance(&params.window_frame)
 }
 
 /// Such an operation as it must be.

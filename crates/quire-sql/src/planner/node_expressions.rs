@@ -1,5 +1,7 @@
 //! The expressions of a plan's nodes: changed one by one, and which have sub-queries.
 
+use std::sync::Arc;
+
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
@@ -43,4 +45,17 @@ pub(super) fn chosen(expr: &Expr) -> Vec<&Expr> {
         Expr::ScalarFunction(call) if call.func.name() == "nullif" => call.args.iter().take(1).collect(),
         _ => vec![],
     }
+}
+
+/// A subquery with another plan; any other expression as it is.
+pub(super) fn with_plan(expr: Expr, change: impl Fn(LogicalPlan) -> Result<Transformed<LogicalPlan>>) -> Result<Transformed<Expr>> {
+    let within = |subquery: &Subquery| {
+        change(subquery.subquery.as_ref().clone()).map(|changed| changed.update_data(|plan| subquery.with_plan(Arc::new(plan))))
+    };
+    Ok(match expr {
+        Expr::ScalarSubquery(subquery) => within(&subquery)?.update_data(Expr::ScalarSubquery),
+        Expr::Exists(exists) => within(&exists.subquery)?.update_data(|subquery| Expr::Exists(Exists { subquery, ..exists })),
+        Expr::InSubquery(of) => within(&of.subquery)?.update_data(|subquery| Expr::InSubquery(InSubquery { subquery, ..of })),
+        other => Transformed::no(other),
+    })
 }

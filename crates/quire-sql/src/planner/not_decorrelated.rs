@@ -186,7 +186,20 @@ fn gathers_varying(plan: &LogicalPlan) -> bool {
 
 /// The same of LATERAL.
 fn is_lateral_misread(join: &Join) -> bool {
-    lateral_subquery(join).is_some_and(|(subquery, _)| is_value_misread(subquery, join.left.schema()))
+    lateral_subquery(join).is_some_and(|(subquery, _)| {
+        let outer = join.left.schema();
+        is_value_misread(subquery, outer) || is_correlated(subquery, outer) && makes_more_of_one_row(&subquery.subquery)
+    })
+}
+
+/// Whether an aggregate without GROUP BY has more above it than a select list that reads it. For a row that finds nothing, the planner's join
+/// has NULL for the rest.
+fn makes_more_of_one_row(plan: &LogicalPlan) -> bool {
+    let is_one_row = |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty());
+    match plan {
+        LogicalPlan::Projection(list) if is_one_row(&list.input) => !list.expr.iter().all(Expr::any_column_refs),
+        plan => !is_one_row(plan) && plan.exists(|node| Ok(is_one_row(node) && !node.all_out_ref_exprs().is_empty())).unwrap_or(true),
+    }
 }
 
 fn below_aggregate(plan: &LogicalPlan) -> &LogicalPlan {

@@ -118,7 +118,7 @@ pub(crate) fn is_of_session(value: &ScalarValue, ty: SqlType) -> bool {
         // By `intervalstyle` the first sign may hold for all that follows.
         SqlType::Interval => text.contains('-'),
         // The catalog says what values there are.
-        SqlType::Enum(_) | SqlType::Composite(_) => true,
+        SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_) => true,
         SqlType::Array(element) => is_of_session(value, element.ty()),
         SqlType::Range(over) | SqlType::Multirange(over) => !matches!(over, RangeOver::Int4 | RangeOver::Int8 | RangeOver::Numeric),
         _ => false,

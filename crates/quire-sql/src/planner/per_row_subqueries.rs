@@ -34,6 +34,8 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, Filter, LogicalPlan, LogicalPlanBuilder, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature,
     Volatility, lit,
 };
+use datafusion::optimizer::Optimizer;
+use datafusion::optimizer::rewrite_set_comparison::RewriteSetComparison;
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -46,11 +48,11 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::execution::task_context::task_context;
 use crate::planner::lateral_projections::{made_name, rows_beside};
-use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of};
+use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of, with_plan};
 use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
 use crate::planner::{
-    infinite_parts, interval_keys, joined_subqueries, not_decorrelated, row_in_lists, time_zone_casts, type_coercion, untyped_literals,
-    volatile_values,
+    infinite_parts, interval_keys, joined_subqueries, joins_by_row, nested_calls, not_decorrelated, row_in_lists, time_zone_casts,
+    type_coercion, untyped_literals, volatile_values,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -91,9 +93,10 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
         infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)
     };
     // The planner refuses some of these before it looks for joins.
-    let grouped = has_subquery(&plan, &is_grouped).then(|| plan.clone());
-    let plan = match (analyzed(plan), grouped) {
+    let correlated = has_subquery(&plan, &|subquery| !subquery.outer_ref_columns.is_empty()).then(|| plan.clone());
+    let plan = match (analyzed(plan), correlated) {
         (Err(error), Some(plan)) if is_about_groups(&error) => analyzed(where_needed(plan, state, &is_grouped)?.data)?,
+        (Err(error), Some(plan)) if is_about_windows(&error) => analyzed(where_needed(plan, state, &has_windows)?.data)?,
         (analyzed, _) => analyzed?,
     };
     // Not before: a call gives the type that is known then, and IN compares the types that both sides have then.
@@ -102,12 +105,12 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
     let plan = if is_deep { where_needed(plan, state, &|subquery| is_read_past(&subquery.subquery))? } else { Transformed::no(plan) };
     let plan = plan.transform_data(|plan| not_decorrelated::apply(plan, state))?;
     let plan = if plan.transformed { analyzed(plan.data)? } else { plan.data };
-    volatile_values::apply(plan)
+    volatile_values::apply(nested_calls::apply(plan)?)
 }
 
 /// With `in_conditions`, for EXISTS and IN of filters as well.
 fn everywhere(plan: LogicalPlan, state: &State, in_conditions: bool) -> Result<LogicalPlan> {
-    plan.transform_up(|node| with_calls(node, state, in_conditions)).map(|transformed| transformed.data)
+    nested_calls::apply(plan.transform_up(|node| with_calls(node, state, in_conditions))?.data)
 }
 
 /// With calls for the subqueries that need one.
@@ -117,16 +120,7 @@ fn where_needed(plan: LogicalPlan, state: &State, needs: &dyn Fn(&Subquery) -> b
             if subquery_of(&expr).is_some_and(needs) {
                 return as_call(expr, state);
             }
-            let within = |subquery: &Subquery| {
-                let changed = where_needed(subquery.subquery.as_ref().clone(), state, needs)?;
-                Ok::<_, DataFusionError>(changed.update_data(|plan| subquery.with_plan(Arc::new(plan))))
-            };
-            Ok(match expr {
-                Expr::ScalarSubquery(subquery) => within(&subquery)?.update_data(Expr::ScalarSubquery),
-                Expr::Exists(exists) => within(&exists.subquery)?.update_data(|subquery| Expr::Exists(Exists { subquery, ..exists })),
-                Expr::InSubquery(of) => within(&of.subquery)?.update_data(|subquery| Expr::InSubquery(InSubquery { subquery, ..of })),
-                other => Transformed::no(other),
-            })
+            with_plan(expr, |plan| where_needed(plan, state, needs))
         })?;
         match changed {
             Transformed { data: LogicalPlan::Filter(filter), transformed: true, .. } => calls_below(filter).map(Transformed::yes),
@@ -143,7 +137,7 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
         .partition(|condition| condition.exists(|expr| Ok(is_call(expr))).unwrap_or(false));
     let Some(called) = conjunction(called) else { return Ok(LogicalPlan::Filter(filter)) };
     let mut calls: Vec<Expr> = vec![];
-    let predicate = called.transform_up(|expr| {
+    let predicate = called.transform_down(|expr| {
         if !is_call(&expr) {
             return Ok(Transformed::no(expr));
         }
@@ -173,6 +167,15 @@ fn is_grouped(subquery: &Subquery) -> bool {
 /// The planner has no join for a subquery with groups by other columns than those that the row around it gives.
 fn is_about_groups(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::Plan(message) if message.contains("GROUP BY clause in a scalar correlated subquery"))
+}
+
+fn has_windows(subquery: &Subquery) -> bool {
+    !subquery.outer_ref_columns.is_empty() && subquery.subquery.exists(|node| Ok(matches!(node, LogicalPlan::Window(_)))).unwrap_or(false)
+}
+
+/// Nor for one with a window that reads the row around it.
+fn is_about_windows(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::Plan(message) if message.starts_with("Window expressions should not contain a mixed"))
 }
 
 /// Whether a subquery within `plan` reads columns that are not of the query it is in.
@@ -207,7 +210,7 @@ pub(crate) async fn physical_plan(
     match Box::pin(of_resolved(session, plan)).await {
         // Calls are to be analysed.
         Err(error) if has_no_join(&error) => {
-            let physical = Box::pin(session.create_physical_plan(&everywhere(plan.clone(), state, true)?)).await?;
+            let physical = Box::pin(session.create_physical_plan(&everywhere(without_quantifiers(plan, session)?, state, true)?)).await?;
             Ok((physical, None))
         }
         // All names have been found before: it was lost on the way to a join.
@@ -217,6 +220,11 @@ pub(crate) async fn physical_plan(
         }
         planned => planned.map(|(physical, optimized)| (physical, Some(optimized))),
     }
+}
+
+/// The plan with `x > ALL (SELECT …)` and its kind written with EXISTS, for which there are calls.
+fn without_quantifiers(plan: &LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
+    Optimizer::with_rules(vec![Arc::new(RewriteSetComparison::new())]).optimize(plan.clone(), session, |_, _| {})
 }
 
 /// As [`SessionState::create_physical_plan`], without an analysis that has been made.
@@ -329,9 +337,12 @@ pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>>
 pub(crate) fn lateral_on_condition(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
     let Some((subquery, alias)) = lateral_subquery(join).filter(|_| join.join_type == JoinType::Left) else { return lateral(join, state) };
     let equal = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
-    let Some(condition) = conjunction(equal.chain(join.filter.clone())).filter(|condition| !expr_has_subquery(condition, &|_| true)) else {
-        return lateral(join, state);
-    };
+    let Some(condition) = conjunction(equal.chain(join.filter.clone())) else { return lateral(join, state) };
+    if expr_has_subquery(&condition, &|_| true) {
+        let rows = LogicalPlanBuilder::from(subquery.subquery.clone());
+        let rows = if let Some(alias) = alias { rows.alias(alias.clone())? } else { rows };
+        return joins_by_row::outer_join([&join.left, &rows.build()?], JoinType::Left, &condition, state).map(Some);
+    }
     let inner = subquery.subquery.schema().columns();
     let condition = condition.transform_up(|expr| {
         let Expr::Column(column) = expr else { return Ok(Transformed::no(expr)) };
@@ -361,15 +372,27 @@ fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<T
     {
         return Ok(Transformed::yes(plan));
     }
+    if let LogicalPlan::Subquery(subquery) = &node
+        && in_conditions
+        && outer_references(&subquery.subquery)?.is_empty()
+    {
+        // LATERAL, and nothing to wait for.
+        return everywhere(subquery.subquery.as_ref().clone(), state, true).map(Transformed::yes);
+    }
     let is_filter = matches!(node, LogicalPlan::Filter(_));
     let is_join = matches!(node, LogicalPlan::Join(_));
-    let changed = rewritten(node, |expr, _| match &expr {
-        Expr::Exists(Exists { subquery, .. }) | Expr::InSubquery(InSubquery { subquery, .. })
-            if is_join || is_filter && (!in_conditions || subquery.outer_ref_columns.is_empty()) =>
-        {
-            Ok(Transformed::no(expr))
+    let changed = rewritten(node, |expr, _| {
+        let is_free =
+            subquery_of(&expr).map(|subquery| outer_references(&subquery.subquery)).transpose()?.is_some_and(|read| read.is_empty());
+        let stays = match &expr {
+            Expr::Exists(_) | Expr::InSubquery(_) => is_join || is_filter && (!in_conditions || is_free),
+            _ => is_free,
+        };
+        match (stays, in_conditions && is_free) {
+            (true, true) => with_plan(expr, |plan| everywhere(plan, state, true).map(Transformed::yes)),
+            (true, false) => Ok(Transformed::no(expr)),
+            (false, _) => as_call(expr, state),
         }
-        _ => as_call(expr, state),
     })?;
     match changed {
         Transformed { data: LogicalPlan::Filter(filter), transformed: true, .. } if in_conditions => {
@@ -392,11 +415,6 @@ pub(crate) fn as_call(expr: Expr, state: &State) -> Result<Transformed<Expr>> {
         Expr::Exists(Exists { subquery, negated }) => {
             let outer = outer_references(&subquery.subquery)?;
             Transformed::yes(call(Kind::Exists { negated }, &subquery, None, outer, state))
-        }
-        Expr::InSubquery(InSubquery { expr, .. }) if expr.exists(|expr| Ok(is_call(expr)))? => {
-            return Err(DataFusionError::NotImplemented(
-                "IN of a subquery that has to run for each row, in one that has to, is not supported".into(),
-            ));
         }
         Expr::InSubquery(InSubquery { subquery, negated, expr }) => {
             let outer = outer_references(&subquery.subquery)?;

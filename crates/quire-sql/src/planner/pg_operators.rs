@@ -431,6 +431,7 @@ impl PgOperators {
         if left.is_list() || right.is_list() || left.is_network() || right.is_network() {
             (left, right) = resolve_literals(Kind::Comparison, &BinaryOperator::Eq, left, right)?;
         }
+        (left, right) = exact_operands::met(&BinaryOperator::Eq, left, right)?;
         Ok(Some(Expr::BinaryExpr(BinaryExpr::new(Box::new(left.expr), operator, Box::new(right.expr)))))
     }
 

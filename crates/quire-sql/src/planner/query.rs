@@ -107,7 +107,7 @@ pub(crate) fn plan_source(context: &SessionContext, mut statement: Statement) ->
 }
 
 async fn prepared(state: &mut SessionState, session: &State, statement: Statement, names: &[Option<String>]) -> Result<Query, SqlError> {
-    let plan = logical_plan(state, session, statement, false).await?;
+    let plan = logical_plan(state, session, statement).await?;
     let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).map_err(datafusion_error)?;
     with_columns(plan, &with_type_names(state, names))
 }
@@ -119,9 +119,15 @@ async fn prepared_shown(
     statement: Statement,
     names: &[Option<String>],
 ) -> Result<Query, SqlError> {
-    let plan = logical_plan(state, session, statement, true).await?;
+    let plan = logical_plan(state, session, statement).await?;
     let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).and_then(display_scale::apply);
-    with_columns(plan.map_err(datafusion_error)?, &with_type_names(state, names))
+    let mut query = with_columns(plan.map_err(datafusion_error)?, &with_type_names(state, names))?;
+    for (at, column) in Arc::make_mut(&mut query.columns).iter_mut().enumerate() {
+        if let Some(reg) = column_origins::named_objects(&query.plan, at) {
+            column.ty = WireType::Scalar(SqlType::Reg(reg));
+        }
+    }
+    Ok(query)
 }
 
 /// The definitions that a statement sees.
@@ -160,12 +166,12 @@ fn with_columns(plan: LogicalPlan, names: &[Option<String>]) -> Result<Query, Sq
 }
 
 /// Plans a statement with prepared expressions, and refuses what would bypass the session (DDL and DML that the planner would run itself).
-async fn logical_plan(state: &mut SessionState, session: &State, statement: Statement, is_shown: bool) -> Result<LogicalPlan, SqlError> {
+async fn logical_plan(state: &mut SessionState, session: &State, statement: Statement) -> Result<LogicalPlan, SqlError> {
     let plan = Box::pin(as_written(state, statement)).await?;
     let plan = crate::planner::domain_checks::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::enum_order::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::unnested_arrays::apply(plan).map_err(datafusion_error)?;
-    let plan = crate::planner::object_names::apply(plan, state, is_shown).map_err(datafusion_error)?;
+    let plan = crate::planner::object_names::apply(plan).map_err(datafusion_error)?;
     crate::planner::recursive_types::check(&plan).map_err(datafusion_error)?;
     let plan = corrected(plan, session).map_err(datafusion_error)?;
     match &plan {
@@ -181,7 +187,7 @@ fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusi
     crate::planner::ties::apply(plan)
         .and_then(crate::planner::set_operations::apply)
         .and_then(crate::planner::intersect_except_all::apply)
-        .and_then(crate::planner::subqueries_below::apply)
+        .and_then(|plan| crate::planner::subqueries_below::apply(plan, session))
         .and_then(|plan| crate::planner::per_row_subqueries::apply(plan, session))
         .and_then(crate::planner::correlated_columns::apply)
         .and_then(crate::planner::exists_as_value::apply)
@@ -437,7 +443,8 @@ pub(crate) fn to_wire(batch: &RecordBatch, columns: &[OutputColumn], home: &Home
         if let WireType::Scalar(SqlType::Composite(_)) | WireType::Array(SqlType::Composite(_)) = column.ty {
             return Ok(rows_on_wire(array, column.ty, home)?);
         }
-        let array = to_wire_array(array, &wire_arrow(column.ty))?;
+        let is_named = matches!(column.ty, WireType::Scalar(SqlType::Reg(_))) && array.data_type().is_string();
+        let array = to_wire_array(array, &if is_named { DataType::Utf8View } else { wire_arrow(column.ty) })?;
         let shown_in_zone = |moments: &ArrayRef| match moments.as_primitive_opt::<TimestampMicrosecondType>() {
             Some(moments) => Arc::new(moments.clone().with_timezone(home.zone())),
             None => in_zone(moments, home.zone()),

@@ -14,11 +14,15 @@ use crate::syntax::column_names::shown;
 use crate::syntax::identifiers::fold;
 use crate::table::row_places::{DELETED_BY, WRITTEN_BY};
 
-/// Each with the function that computes it.
-const COLUMNS: [(&str, &str); 2] = [("xmin", WRITTEN_BY), ("xmax", DELETED_BY)];
+/// Each with the function that computes it. A version is written by a single step, so its commands have the number 0, like `xmax`.
+const COLUMNS: [(&str, &str); 4] = [("xmin", WRITTEN_BY), ("xmax", DELETED_BY), ("cmin", DELETED_BY), ("cmax", DELETED_BY)];
 
 /// Puts calls in their places. Unlike in PostgreSQL a table may have columns of these names: where the statement reads or makes one, it is meant.
 pub(crate) fn rewrite(statement: &mut Statement, catalog: impl Fn() -> Arc<Catalog>) {
+    let names_one = |expr: &Expr| Defined::found_if(COLUMNS.iter().any(|(column, _)| names(expr, column)));
+    if visit_expressions(statement, names_one).is_continue() {
+        return;
+    }
     for (column, function) in COLUMNS {
         let is_named =
             visit_expressions(statement, |expr| if names(expr, column) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });

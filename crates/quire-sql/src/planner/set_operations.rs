@@ -18,7 +18,7 @@ use crate::planner::{exact_operands, type_coercion, union_literals};
 
 /// The plan of a statement, or of a relation in its FROM, with such types. What a sub-query gives as a value was planned with already.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let plan = flat(union_literals::apply(plan)?)?;
+    let plan = named_alike(flat(union_literals::apply(plan)?)?)?;
     let mut is_found = false;
     plan.apply(|node| {
         is_found |= common_types(node).iter().any(Option::is_some);
@@ -72,6 +72,30 @@ fn flat(plan: LogicalPlan) -> Result<LogicalPlan> {
             }
         }
         Ok(Transformed::yes(LogicalPlan::Union(Union { inputs, schema: union.schema })))
+    })?;
+    Ok(changed.data)
+}
+
+/// The plan with the names of its UNION in each query that has others, and is no select list. When all other queries are found to be empty,
+/// DataFusion 55.2 (`PropagateEmptyRelation`) looks for these names in the one that is left.
+fn named_alike(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let differs = |input: &LogicalPlan, union: &DFSchema| {
+        !matches!(input, LogicalPlan::Projection(_) | LogicalPlan::Union(_))
+            && input.schema().fields().iter().zip(union.fields()).any(|(own, wanted)| own.name() != wanted.name())
+    };
+    let has_other =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::Union(union) if union.inputs.iter().any(|input| differs(input, &union.schema)));
+    if !contains_node(&plan, |node| Ok(has_other(node)))? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_with_subqueries(|node| {
+        let LogicalPlan::Union(mut union) = node else { return Ok(Transformed::no(node)) };
+        for input in union.inputs.iter_mut().filter(|input| differs(input, &union.schema)) {
+            let columns = input.schema().columns().into_iter().zip(union.schema.fields());
+            let columns: Vec<Expr> = columns.map(|(column, field)| Expr::Column(column).alias(field.name())).collect();
+            *input = Arc::new(LogicalPlanBuilder::from(input.clone()).project(columns)?.build()?);
+        }
+        Ok(Transformed::yes(LogicalPlan::Union(union)))
     })?;
     Ok(changed.data)
 }

@@ -138,7 +138,7 @@ impl StatementContext {
 
     pub(crate) fn home_at(&self, now: i64) -> Home<'static> {
         let set = self.in_force();
-        Home::new(set.planning.time_zone.to_string(), now).styled(set.planning.style).with_types_of(self.cell.types.catalog())
+        self.cell.types.known_at(Home::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
     }
 
     /// The statement with its names resolved, at the current scope.
@@ -229,6 +229,12 @@ impl StatementContext {
             Ok(batch) => query::to_wire(&batch, &shape, &Home::new(&*zone, 0).styled(style).with_types_of(catalog.clone())),
             Err(error) => Err(user_types::named_error(&catalog, &path, datafusion_error(error))),
         });
-        Rows { columns, style, stream: stream.boxed(), tag, counted, run: Run::default() }
+        let run = self.run_of(&columns);
+        Rows { columns, style, stream: stream.boxed(), tag, counted, run }
+    }
+
+    /// How rows with these columns come, unless somebody knows more.
+    pub(crate) fn run_of(&self, columns: &[OutputColumn]) -> Run {
+        Run { home: columns.iter().any(OutputColumn::may_name_objects).then(|| Box::new(self.statement_home())), ..Run::default() }
     }
 }

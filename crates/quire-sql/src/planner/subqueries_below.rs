@@ -2,7 +2,7 @@
 //!
 //! The planner takes those that read columns of the query around them in a select list and in WHERE only. So what rows are ordered or grouped by
 //! becomes a column below, and the condition of an inner join one above it. In that of an outer join, a sub-query that reads one
-//! side goes to that side.
+//! side goes to that side; for one that reads both see `joins_by_row`.
 
 use std::sync::Arc;
 
@@ -14,21 +14,22 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
 use quire_optimizer::contains_node;
 
+use crate::planner::joins_by_row;
 use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::{lateral_subquery, outer_references};
+use crate::planner::per_row_subqueries::{State, lateral_subquery, outer_references};
 
 /// What the columns are called that a sort is by.
 const KEY: &str = "quire:key_";
 
 /// The plan with such sub-queries where the planner takes them.
-pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(is_to_move(node)))? {
         return Ok(plan);
     }
     let changed = plan.transform_up_with_subqueries(|node| match node {
         node if !is_to_move(&node) => Ok(Transformed::no(node)),
         LogicalPlan::Sort(sort) => by_columns(sort).map(Transformed::yes),
-        LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join).map(Transformed::yes),
+        LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join, state).map(Transformed::yes),
         LogicalPlan::Join(join) => conditions_above(join).map(Transformed::yes),
         LogicalPlan::Aggregate(aggregate) => grouped(aggregate).map(Transformed::yes),
         LogicalPlan::Window(window) => windows(window).map(Transformed::yes),
@@ -165,8 +166,8 @@ fn conditions_above(mut join: Join) -> Result<LogicalPlan> {
     }
 }
 
-/// An outer join whose sub-queries are on its sides. One that reads both stays where it is.
-fn conditions_below(join: Join) -> Result<LogicalPlan> {
+/// An outer join whose sub-queries are on its sides, if none reads both.
+fn conditions_below(join: Join, state: &State) -> Result<LogicalPlan> {
     let Join { left, right, on, filter, join_type, join_constraint, schema, null_equality, null_aware } = join;
     let reads = |expr: &Expr, side: &DFSchemaRef| columns_read(expr).map_or(true, |read| read.iter().any(|column| side.has_column(column)));
     let schemas = [left.schema().clone(), right.schema().clone()];
@@ -194,8 +195,14 @@ fn conditions_below(join: Join) -> Result<LogicalPlan> {
         *side = Arc::new(LogicalPlanBuilder::from(side.clone()).project(columns)?.build()?);
     }
     let [left, right] = sides;
-    let join = Join::try_new(left, right, on, conjunction(conditions), join_type, join_constraint, null_equality, null_aware)?;
-    LogicalPlanBuilder::from(LogicalPlan::Join(join)).project(schema.columns().into_iter().map(Expr::Column))?.build()
+    let joined = match conjunction(conditions) {
+        Some(filter) if filter.exists(|expr| Ok(needs_a_side(expr)))? => {
+            let condition = on.into_iter().fold(filter, |all, (left, right)| left.eq(right).and(all));
+            joins_by_row::outer_join([&left, &right], join_type, &condition, state)?
+        }
+        filter => LogicalPlan::Join(Join::try_new(left, right, on, filter, join_type, join_constraint, null_equality, null_aware)?),
+    };
+    LogicalPlanBuilder::from(joined).project(schema.columns().into_iter().map(Expr::Column))?.build()
 }
 
 /// The columns that an expression reads, itself or in its sub-queries.

@@ -15,7 +15,7 @@ use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::expr::{InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::expr_rewriter::coerce_plan_expr_for_schema;
 use datafusion::logical_expr::expr_schema::cast_subquery;
-use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Subquery, Union, Values, cast};
+use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, Union, Values, cast};
 use quire_optimizer::{contains_node, has_expression};
 
 use crate::planner::exact_operands;
@@ -202,7 +202,7 @@ fn target(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
             let types = types_of(&args.iter().collect::<Vec<_>>());
             if moment(&types).is_some() { None } else { self::met(&types).or_else(|| widest(&types)) }
         }
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() => met(&[left, right]),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() || is_distinction(*op) => met(&[left, right]),
         Expr::Between(Between { expr, low, high, .. }) => met(&[expr, low, high]),
         Expr::InList(InList { expr, list, .. }) => met(&std::iter::once(expr.as_ref()).chain(list).collect::<Vec<_>>()),
         Expr::InSubquery(InSubquery { expr, subquery, .. }) => self::met(&[type_of(expr)?, type_of_rows(subquery)?]),
@@ -211,6 +211,10 @@ fn target(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
         Expr::ScalarFunction(ScalarFunction { func, args }) if CHOOSING.contains(&func.name()) => chosen(&args.iter().collect::<Vec<_>>()),
         _ => None,
     }
+}
+
+fn is_distinction(op: Operator) -> bool {
+    matches!(op, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom)
 }
 
 /// At which type `CASE x WHEN y …` compares.

@@ -35,8 +35,10 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn types(union: &Union) -> Vec<(usize, SqlType)> {
     let is_read = |ty: &SqlType| {
         use SqlType as Ty;
-        matches!(ty, Ty::Array(_) | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Tid | Ty::Bool | Ty::Uuid)
-            || matches!(ty, Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Float4 | Ty::Float8 | Ty::Numeric { .. } | Ty::Exact(_))
+        matches!(
+            ty,
+            Ty::Array(_) | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Tid | Ty::Bool | Ty::Uuid | Ty::Reg(_)
+        ) || matches!(ty, Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Float4 | Ty::Float8 | Ty::Numeric { .. } | Ty::Exact(_))
             || matches!(ty, Ty::Date | Ty::Time | Ty::Timetz | Ty::Timestamp | Ty::Timestamptz | Ty::Interval)
             || ty.range_over().is_some()
     };

@@ -69,7 +69,7 @@ fn type_of(group: &[&Expr], schema: &DFSchema) -> Option<SqlType> {
         SqlType::Date | SqlType::Time | SqlType::Interval | SqlType::Bool | SqlType::Uuid | SqlType::Jsonb | SqlType::Exact(_) => 1,
         SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Citext | SqlType::Hstore => 1,
         SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Money | SqlType::Tid | SqlType::Tsvector | SqlType::Tsquery => 1,
-        SqlType::Array(_) | SqlType::Enum(_) | SqlType::Composite(_) => 1,
+        SqlType::Array(_) | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_) => 1,
         SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => 1,
         _ => 0,
     };

@@ -1,13 +1,97 @@
-//! Removes constant keys from PARTITION BY, as in `sum(1) OVER (PARTITION BY (SELECT 1))`. They divide nothing, and DataFusion fails if no
-//! column is left to read, or if rows come in an order that has no place for them.
+//! Keys of windows that DataFusion fails at.
+//!
+//! Constant ones of PARTITION BY, as in `sum(1) OVER (PARTITION BY (SELECT 1))`, are removed. They divide nothing, and it fails if no column is left to read,
+//! or if rows come in an order that has no place for them. Computed ones above a join become columns: where the join has made columns equal, it
+//! sorts by the key with the other column in it, and then does not know it again.
+//!
+//! Moments that a RANGE is measured by get the session's time zone, in which not every day has 24 hours.
 
-use datafusion::common::Result;
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchemaRef, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, LogicalPlan, Projection, Volatility, Window, WindowFrame, WindowFrameBound, WindowFrameUnits, cast,
+};
+use quire_optimizer::{contains_node, has_expression};
 
-/// The optimized plan without keys that have turned out to be constant.
-pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+use crate::planner::node_expressions::rewritten;
+
+/// The optimized plan without such keys.
+pub(crate) fn apply(plan: LogicalPlan, zone: Option<&str>) -> Result<LogicalPlan> {
+    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(_))))? {
+        return Ok(plan);
+    }
+    let mut plan = without_constants(plan)?;
+    // One that the tz database does not have is an offset, whose days are all alike.
+    if let Some(zone) = zone.filter(|zone| *zone != "UTC" && zone.parse::<chrono_tz::Tz>().is_ok()) {
+        plan = plan.transform_up_with_subqueries(|node| rewritten(node, |expr, inputs| in_zone(expr, inputs, zone)))?.data;
+    }
+    if !contains_node(&plan, has_computed_key)? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_with_subqueries(|node| match node {
+        LogicalPlan::Window(window) if has_computed_key(&LogicalPlan::Window(window.clone()))? => by_columns(window).map(Transformed::yes),
+        other => Ok(Transformed::no(other)),
+    })?;
+    Ok(changed.data)
+}
+
+/// Whether a frame begins or ends so far from its row.
+pub(super) fn has_distance(frame: &WindowFrame) -> bool {
+    [&frame.start_bound, &frame.end_bound].into_iter().any(|bound| *bound != WindowFrameBound::CurrentRow && !bound.is_unbounded())
+}
+
+fn in_zone(expr: Expr, inputs: &[DFSchemaRef], zone: &str) -> Result<Transformed<Expr>> {
+    let Expr::WindowFunction(mut window) = expr else { return Ok(Transformed::no(expr)) };
+    let frame = &window.params.window_frame;
+    let is_measured = frame.units == WindowFrameUnits::Range && has_distance(frame);
+    let is_zoned = |key: &Expr| matches!(key.get_type(&inputs[0]), Ok(DataType::Timestamp(_, Some(_))));
+    let key = window.params.order_by.first_mut().map(|key| &mut key.expr).filter(|key| is_measured && is_zoned(key));
+    let is_changed =
+        key.map(|key| *key = cast(std::mem::take(key), DataType::Timestamp(TimeUnit::Microsecond, Some(zone.into())))).is_some();
+    Ok(Transformed::new_transformed(Expr::WindowFunction(window), is_changed))
+}
+
+fn is_computed(key: &Expr) -> bool {
+    !matches!(key, Expr::Column(_))
+}
+
+/// Above a join, or of no column at all.
+fn has_computed_key(node: &LogicalPlan) -> Result<bool> {
+    let LogicalPlan::Window(window) = node else { return Ok(false) };
+    let is_joined = window.input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
+    let fails = |key: &Expr| is_computed(key) && (is_joined || !key.any_column_refs());
+    has_expression(node, |expr| matches!(expr, Expr::WindowFunction(window) if window.params.partition_by.iter().any(fails)))
+}
+
+fn by_columns(window: Window) -> Result<LogicalPlan> {
+    let Window { input, window_expr, schema } = window;
+    let column = |at: usize| Column::new_unqualified(format!("quire:partition{at}"));
+    let (mut keys, names) = (vec![], NamePreserver::new_for_projection());
+    let mut functions = vec![];
+    for function in window_expr {
+        let name = names.save(&function);
+        let changed = function.transform_up(|expr| {
+            let Expr::WindowFunction(mut window) = expr else { return Ok(Transformed::no(expr)) };
+            for key in window.params.partition_by.iter_mut().filter(|key| is_computed(key)) {
+                let at = keys.iter().position(|known| known == key).unwrap_or(keys.len());
+                let computed = std::mem::replace(key, Expr::Column(column(at)));
+                keys.extend((at == keys.len()).then_some(computed));
+            }
+            Ok(Transformed::yes(Expr::WindowFunction(window)))
+        })?;
+        functions.push(name.restore(changed.data));
+    }
+    let keys = keys.into_iter().enumerate().map(|(at, key)| key.alias(column(at).name));
+    let below = Projection::try_new(input.schema().columns().into_iter().map(Expr::Column).chain(keys).collect(), input)?;
+    let window = LogicalPlan::Window(Window::try_new(functions, Arc::new(LogicalPlan::Projection(below)))?);
+    Projection::try_new(schema.columns().into_iter().map(Expr::Column).collect(), Arc::new(window)).map(LogicalPlan::Projection)
+}
+
+fn without_constants(plan: LogicalPlan) -> Result<LogicalPlan> {
     let has_constant = |expr: &Expr| {
         expr.exists(|expr| Ok(matches!(expr, Expr::WindowFunction(window) if window.params.partition_by.iter().any(is_literal))))
     };

@@ -24,7 +24,7 @@ pub(crate) fn needs_operator(expr: &Expr) -> bool {
     let found = |expr: &Expr| if is_column(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     match expr {
         Expr::Array(array) => array.elem.iter().any(|item| visit_expressions(item, found).is_break()),
-        Expr::IsDistinctFrom(left, right) | Expr::IsNotDistinctFrom(left, right) => is_quoted(left) != is_quoted(right),
+        Expr::IsDistinctFrom(left, right) | Expr::IsNotDistinctFrom(left, right) => !is_quoted(left) || !is_quoted(right),
         _ => false,
     }
 }

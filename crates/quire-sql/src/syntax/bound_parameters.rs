@@ -7,7 +7,8 @@ use std::ops::ControlFlow;
 
 use arrow::array::{Array, AsArray};
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Statement, Value, WindowFrameBound, WindowType,
+    self, Delete, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Insert, SelectItem, Statement, Update, Value,
+    WindowFrameBound, WindowType,
 };
 use quire_syntax::{VisitMut, visit_expressions_mut};
 use quire_types::SqlType;
@@ -15,7 +16,7 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::base::result::{ParamValue, WireType};
 use crate::syntax::casts::{cast_to, null_array, scalar_literal};
-use crate::syntax::column_names::name_columns;
+use crate::syntax::column_names::{column_name, is_column, name_columns};
 use crate::syntax::identifiers::fold;
 use crate::values::{Shape, Style, write_array};
 
@@ -36,7 +37,13 @@ pub(crate) fn with_nulls(mut statement: Statement, types: &[WireType]) -> Statem
         name_columns(&mut statement);
     }
     zero_offsets(&mut statement, types);
-    replace(&mut statement, |n| {
+    as_nulls(&mut statement, types);
+    statement
+}
+
+/// Likewise a part of one.
+pub(crate) fn as_nulls(part: &mut impl VisitMut, types: &[WireType]) {
+    replace(part, |n| {
         let null = Expr::Value(Value::Null.into());
         match types.get(n - 1) {
             Some(WireType::Scalar(ty)) => cast_to(null, *ty),
@@ -46,7 +53,17 @@ pub(crate) fn with_nulls(mut statement: Statement, types: &[WireType]) -> Statem
             _ => null,
         }
     });
-    statement
+}
+
+/// Gives the items of a RETURNING the names that they have with their parameters: a cast in the place of one would have another.
+pub(crate) fn name_returned(items: &mut [SelectItem]) {
+    for item in items {
+        if let SelectItem::UnnamedExpr(expr) = item
+            && !is_column(expr)
+        {
+            *item = SelectItem::ExprWithAlias { alias: Ident::with_quote('"', column_name(expr)), expr: expr.clone() };
+        }
+    }
 }
 
 /// The bounds of a window's frame cannot be NULL.
@@ -78,6 +95,12 @@ pub(crate) fn with_values(mut statement: Statement, types: &[WireType], given: &
     if !given.is_empty() {
         // A parameter has no name; the cast that takes its place would have one.
         name_columns(&mut statement);
+        if let Statement::Insert(Insert { returning: Some(items), .. })
+        | Statement::Update(Update { returning: Some(items), .. })
+        | Statement::Delete(Delete { returning: Some(items), .. }) = &mut statement
+        {
+            name_returned(items);
+        }
         keep_types(&mut statement);
         let literals = given.iter().zip(types).map(|(v, t)| literal(v, *t)).collect::<Result<Vec<_>, _>>()?;
         replace(&mut statement, |n| literals[n - 1].clone());

@@ -146,6 +146,7 @@ pub(crate) fn ast_type(ty: SqlType) -> DataType {
         | SqlType::Multirange(_)
         | SqlType::Figure(_)
         | SqlType::Oid
+        | SqlType::Reg(_)
         | SqlType::Void
         | SqlType::Name => DataType::Custom(ast::ObjectName::from(vec![ast::Ident::new(ty.name())]), vec![]),
         // In quotes it has no length; without them and without a length it is one bit.

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion_pg_catalog::sql::rules::{
-    FixArrayLiteral, ResolveUnqualifiedIdentifier, RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule,
+    ResolveUnqualifiedIdentifier, RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule,
 };
 use quire_syntax::{Visit, VisitMut};
 
@@ -32,8 +32,7 @@ pub(crate) fn rewrite(statement: Statement) -> Statement {
     let mut relations = Relations(HashMap::new());
     let _: ControlFlow<()> = Visit::visit(&statement, &mut relations);
     let _: ControlFlow<()> = VisitMut::visit(&mut statement, &mut Catalogs { relations: relations.0, selects: vec![] });
-    let rules: [&dyn SqlStatementRewriteRule; 4] =
-        [&ResolveUnqualifiedIdentifier, &RewriteArrayAnyAllOperation, &FixArrayLiteral, &RewritePgCatalogOperator];
+    let rules: [&dyn SqlStatementRewriteRule; 3] = [&ResolveUnqualifiedIdentifier, &RewriteArrayAnyAllOperation, &RewritePgCatalogOperator];
     rules.into_iter().fold(statement, |statement, rule| rule.rewrite(statement))
 }
 

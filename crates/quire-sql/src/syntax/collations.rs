@@ -3,10 +3,8 @@
 use datafusion::sql::sqlparser::ast::ObjectName;
 
 use crate::SqlError;
+use crate::base::builtin::COLLATIONS;
 use crate::syntax::identifiers::split;
-
-/// The collations of PostgreSQL's that say so.
-const BY_BYTES: [&str; 6] = ["C", "POSIX", "default", "ucs_basic", "C.utf8", "C.UTF-8"];
 
 /// 0A000 for the order of a language, 42704 for what is no collation.
 pub(crate) fn check(collation: &ObjectName) -> Result<(), SqlError> {
@@ -18,7 +16,7 @@ pub(crate) fn check(collation: &ObjectName) -> Result<(), SqlError> {
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), SqlError> {
-    if BY_BYTES.contains(&name) {
+    if COLLATIONS.contains(&name) || name == "C.UTF-8" {
         return Ok(());
     }
     match is_of_language(name) {

@@ -29,6 +29,14 @@ const SUBQUERIES_MAX: usize = 16;
 /// Operators in a row. The planner names what each is applied to whenever it asks for a type: its time grows with the cube.
 const OPERATORS_MAX: usize = 1000;
 
+/// Columns that a select list may have, as in PostgreSQL.
+pub(crate) const TARGETS_MAX: usize = 1664;
+
+/// 54011.
+pub(crate) fn too_many_targets() -> SqlError {
+    SqlError::new("54011", format!("target lists can have at most {TARGETS_MAX} entries"))
+}
+
 /// Levels that the parser, which has a bound of its own, may need for what passes here.
 pub(crate) const PARSER_LEVELS: usize = 4 * WITHIN_MAX;
 
@@ -52,10 +60,20 @@ pub(crate) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
                 Some(Keyword::WITH) => true,
                 _ => false,
             };
+            here.items = match (token, keyword(token)) {
+                (_, Some(Keyword::SELECT)) => Some(1),
+                (Token::Comma, _) => here.items.map(|items| items + 1),
+                (Token::SemiColon, _)
+                | (_, Some(Keyword::FROM | Keyword::BY | Keyword::UNION | Keyword::ON | Keyword::RETURNING | Keyword::VALUES)) => None,
+                _ => here.items,
+            };
             here.subqueries += usize::from(is_subquery && *last == Token::LParen);
             here.add(token);
         }
         last = token;
+        if here.items.is_some_and(|items| items > TARGETS_MAX) {
+            return Err(too_many_targets());
+        }
         let kind = match here {
             _ if around.len() > WITHIN_MAX => format!("{WITHIN_MAX} parentheses within each other"),
             Row { subqueries, .. } if subqueries > SUBQUERIES_MAX => format!("{SUBQUERIES_MAX} sub-queries within each other"),
@@ -90,6 +108,8 @@ struct Row {
     is_expression: bool,
     /// Such queries around here.
     subqueries: usize,
+    /// Of the select list under way: a long one is refused before it is parsed.
+    items: Option<usize>,
     /// Within a list of tables or of WITH queries.
     lists_relations: bool,
     operators: usize,

@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByK
 use crate::SqlError;
 use crate::syntax::casts::integer_literal;
 use crate::syntax::column_names::{is_column, item_name, marked};
+use crate::syntax::identifiers::fold;
 
 /// The item that a position means, as ORDER BY counts them.
 enum At<'a> {
@@ -26,10 +27,21 @@ fn at(position: i32, items: &[SelectItem]) -> At<'_> {
 
 /// `SELECT 1 … GROUP BY x ORDER BY 1`: the planner finds what is computed and sorted by only under a name.
 pub(crate) fn name_sorted_items(query: &mut Query) {
-    let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) = (query.body.as_mut(), &query.order_by)
+    let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) = (query.body.as_mut(), &mut query.order_by)
     else {
         return;
     };
+    if let Some(ast::Distinct::On(distinct)) = &mut select.distinct {
+        // Of a column under its own name, it does not see that both mean the same.
+        for key in keys.iter_mut().map(|key| &mut key.expr).chain(distinct) {
+            if let Some(At::Item(SelectItem::ExprWithAlias { expr: column @ Expr::CompoundIdentifier(parts), alias })) =
+                integer_literal(key).map(|position| at(position, &select.projection))
+                && parts.last().map(fold) == Some(fold(alias))
+            {
+                *key = column.clone();
+            }
+        }
+    }
     for position in keys.iter().filter_map(|key| integer_literal(&key.expr)) {
         let At::Item(item @ SelectItem::UnnamedExpr(expr)) = at(position, &select.projection) else { continue };
         let Some(name) = item_name(item).filter(|_| !is_column(expr)) else { continue };

@@ -40,7 +40,6 @@ pub(crate) mod named_arguments;
 pub(crate) mod named_windows;
 pub(crate) mod names_beside_rows;
 pub(crate) mod normalize;
-pub(crate) mod object_ids;
 pub(crate) mod operator_forms;
 pub(crate) mod outer_columns;
 pub(crate) mod overriding;

@@ -10,6 +10,7 @@ use datafusion::sql::sqlparser::ast::{
     TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec,
     WindowType,
 };
+use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
 use quire_syntax::VisitMut;
 use quire_types::SqlType;
@@ -24,8 +25,8 @@ use crate::syntax::in_lists::{among_constants, rows_among, whether_among};
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
-    aggregates, array_forms, function_forms, grouping, lateral_joins, lead_defaults, named_windows, names_beside_rows, object_ids,
-    operator_forms, outer_columns, queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
+    aggregates, array_forms, function_forms, grouping, lateral_joins, lead_defaults, named_windows, names_beside_rows, operator_forms,
+    outer_columns, queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
 };
 use crate::values::{Field, Fields, Home, interval_within};
 
@@ -103,7 +104,6 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
         session_calls::rewrite(expr);
-        object_ids::note(expr);
         array_forms::type_nulls(expr);
         user_calls::gather(expr);
         // Before somebody takes the name of a part for a column's.
@@ -471,7 +471,7 @@ fn cast(inner: &mut Expr, data_type: &DataType) -> Result<Option<Expr>, SqlError
         Ok(ty) => ty,
         // The planner takes them for integers of 32 bits with a sign.
         Err(_) if is_oids(data_type) => SqlType::Int8.array(),
-        // System types (regclass, oid, name, …) have planners of their own.
+        // System types (regconfig, xid, …) have planners of their own.
         Err(error) if error.code == "42704" => return Ok(None),
         Err(error) => return Err(error),
     };
@@ -502,7 +502,8 @@ fn with_precision(value: Expr, data_type: &DataType) -> Expr {
 /// A literal in quotes that is no value of the type is an error where it stands, whether or not it is ever evaluated.
 fn check_literal(inner: &Expr, ty: SqlType) -> Result<(), SqlError> {
     let Expr::Value(value) = inner else { return Ok(()) };
-    let Value::SingleQuotedString(text) = &value.value else { return Ok(()) };
+    // A parameter's value stands nowhere, and is cast only if it comes to that.
+    let (Value::SingleQuotedString(text), false) = (&value.value, value.span == Span::empty()) else { return Ok(()) };
     if matches!(ty, SqlType::Timestamptz | SqlType::Timetz | SqlType::Array(_) | SqlType::Enum(_) | SqlType::Composite(_)) {
         // The session's zone has a say in it, or the catalog.
         return Ok(());

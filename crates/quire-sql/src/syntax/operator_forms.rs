@@ -72,10 +72,21 @@ pub(crate) fn rewrite(expr: &mut Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
 }
 
 /// Writes `x ~ '(?=a)'` as a call of the function that knows look-around, back references, and the escapes that only PostgreSQL has.
+/// In other patterns the dot is told to match the end of a line, too.
 pub(crate) fn match_own_patterns(expr: &mut Expr) {
     use BinaryOperator::{PGRegexIMatch, PGRegexMatch, PGRegexNotIMatch, PGRegexNotMatch};
     let Expr::BinaryOp { left, op: op @ (PGRegexMatch | PGRegexIMatch | PGRegexNotMatch | PGRegexNotIMatch), right } = expr else { return };
-    if !matches!(right.as_ref(), Expr::Value(pattern) if pattern.clone().into_string().is_some_and(|pattern| is_own_pattern(&pattern))) {
+    let written = if let Expr::Value(pattern) = right.as_ref() { pattern.clone().into_string() } else { None };
+    if !written.as_deref().is_some_and(is_own_pattern) {
+        const DOT_MATCHES_ALL: &str = "(?s)";
+        match written {
+            Some(pattern) if pattern.contains('.') => **right = text(format!("{DOT_MATCHES_ALL}{pattern}")),
+            Some(_) => {}
+            None => {
+                let (flag, pattern) = (Box::new(text(DOT_MATCHES_ALL.into())), Box::new(Expr::Nested(right.clone())));
+                **right = Expr::Nested(Box::new(Expr::BinaryOp { left: flag, op: BinaryOperator::StringConcat, right: pattern }));
+            }
+        }
         return;
     }
     let flags = if matches!(op, PGRegexIMatch | PGRegexNotIMatch) { "i" } else { "" };

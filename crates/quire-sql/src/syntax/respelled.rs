@@ -273,19 +273,29 @@ fn is_value(before: &[TokenWithSpan]) -> bool {
     };
     let value = match keyword(before.get(last)) {
         Keyword::SELECT | Keyword::WHEN | Keyword::THEN | Keyword::ELSE | Keyword::AND | Keyword::OR | Keyword::BETWEEN => true,
-        Keyword::ANY | Keyword::SOME => true,
+        Keyword::ANY | Keyword::SOME | Keyword::WHERE | Keyword::HAVING | Keyword::RETURNING | Keyword::NOT => true,
         // Not UNION ALL.
         Keyword::ALL => last > 0 && operator(before.get(last - 1)),
-        _ => operator(before.get(last)),
+        _ => operator(before.get(last)) || before[last].token == Token::Comma && is_in_select_list(&before[..last]),
     };
     in_parentheses && value
+}
+
+/// Whether what follows these tokens is an item of a SELECT, and no relation of its FROM.
+fn is_in_select_list(before: &[TokenWithSpan]) -> bool {
+    let mut depth = 0;
+    let clause = before.iter().rev().find(|t| {
+        depth += i32::from(t.token == Token::RParen) - i32::from(t.token == Token::LParen);
+        depth < 0 || depth == 0 && matches!(keyword(Some(t)), Keyword::SELECT | Keyword::FROM | Keyword::USING)
+    });
+    keyword(clause) == Keyword::SELECT
 }
 
 /// `VALUES (1, 2)` at a position as a SELECT. One row may be of what stands around it; a list of several is a relation.
 fn as_select(tokens: &mut Vec<TokenWithSpan>, at_values: usize) {
     let span = tokens[at_values].span;
     let Some(end) = closing(tokens, at_values + 1) else { return };
-    if is(tokens.get(end + 1), &Token::Comma) {
+    if is(tokens.get(end + 1), &Token::Comma) || matches!(keyword(tokens.get(end + 1)), Keyword::ORDER | Keyword::LIMIT | Keyword::OFFSET) {
         let mut depth = 0usize;
         let after = tokens.iter().enumerate().skip(at_values).find_map(|(i, token)| match token.token {
             Token::LParen => {

@@ -107,6 +107,11 @@ fn join_strings(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlErr
                     continue;
                 }
             }
+            Token::CustomBinaryOperator(operator) if let Some(parts) = with_signs_apart(operator) => {
+                out.extend(parts.into_iter().map(|part| at(token.span, part)));
+                new_line = false;
+                continue;
+            }
             _ => {}
         }
         new_line = false;
@@ -121,6 +126,17 @@ fn join_strings(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlErr
         });
     }
     Ok(out)
+}
+
+/// `a>-1`: signs at the end of an operator belong to what follows, unless it has a character that the standard's operators lack.
+fn with_signs_apart(operator: &str) -> Option<Vec<Token>> {
+    let (own, signs) = operator.split_at(operator.trim_end_matches(['+', '-']).len());
+    if signs.is_empty() || own.is_empty() || operator.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']) {
+        return None;
+    }
+    let mut parts = Tokenizer::new(&PgDialect, own).tokenize().ok().filter(|_| !signs.contains("--"))?;
+    parts.extend(signs.chars().map(|sign| if sign == '+' { Token::Plus } else { Token::Minus }));
+    Some(parts)
 }
 
 fn bits(text: &str, span: Span) -> Result<TokenWithSpan, SqlError> {

@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, GeometricTypeKind, ObjectName, ObjectNamePart, TimezoneInfo,
 };
-use quire_types::{Figure, SqlType, TypeId, domain_named};
+use quire_types::{Figure, Reg, SqlType, TypeId, domain_named};
 
 use crate::SqlError;
 use crate::postgres::builtin_types;
@@ -57,6 +57,7 @@ pub(crate) fn sql_type(data_type: &DataType) -> Result<SqlType, SqlError> {
         DataType::Timestamp(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => SqlType::Timestamptz,
         DataType::Interval { .. } => SqlType::Interval,
         DataType::Uuid => SqlType::Uuid,
+        DataType::Regclass => SqlType::Reg(Reg::Class),
         DataType::JSON => SqlType::Json,
         DataType::JSONB => SqlType::Jsonb,
         DataType::TsVector => SqlType::Tsvector,

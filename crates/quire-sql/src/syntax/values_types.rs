@@ -162,7 +162,7 @@ fn of_read(values: &Values, column: usize) -> Option<DataType> {
 
 /// Whether a type takes any text as it is.
 fn is_whole(said: Said) -> bool {
-    matches!(said, Said::Noted(ty) if ty.goes_by_note() || matches!(ty, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Varchar(None)))
+    matches!(said, Said::Noted(ty) if ty.goes_by_note() || matches!(ty, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_) | SqlType::Varchar(None)))
 }
 
 /// What an item says, and the type that it names.
@@ -186,7 +186,7 @@ fn of_item(item: &Expr) -> (Said, Option<&DataType>) {
 
 fn of_type(data_type: &DataType) -> Said {
     match sql_type(data_type) {
-        Ok(ty) if ty.is_noted_text() => Said::Noted(ty),
+        Ok(ty) if ty.is_noted_text() || matches!(ty, SqlType::Reg(_)) => Said::Noted(ty),
         Ok(ty @ SqlType::Numeric { precision, .. }) if precision < 38 => Said::Noted(ty),
         Ok(ty @ SqlType::Exact(Some(_))) => Said::Noted(ty),
         Ok(_) => Said::Plain,

@@ -189,9 +189,12 @@ impl UniqueKey {
 
     /// The position of a new key that is among `existing` (rows of the table).
     pub(crate) fn duplicate_among(&self, keys: &RecordBatch, existing: &RecordBatch) -> Result<Option<usize>, SqlError> {
-        let existing = self.rows(&self.columns(existing)?)?;
+        // The new ones are mostly few, and a transaction's many.
+        let (new, existing) = (self.rows(keys)?, self.rows(&self.columns(existing)?)?);
+        if new.num_rows() == 1 {
+            return Ok(existing.iter().any(|row| row == new.row(0)).then_some(0));
+        }
         let set: HashSet<_> = existing.iter().collect();
-        let new = self.rows(keys)?;
         Ok(new.iter().position(|row| set.contains(&row)))
     }
 
