@@ -16,6 +16,7 @@ mod copy_files;
 mod copy_messages;
 mod damaged_log;
 mod databases;
+mod described;
 mod explain;
 mod fairness;
 mod faults;

@@ -69,15 +69,47 @@ fn psql(quire: &Quire, script: &str) -> Result<String> {
     Ok(out.into_owned())
 }
 
-#[tokio::test]
-async fn a_dump_restores_whole() -> Result<()> {
+/// Checks that a database answers the same when it has been dumped and restored.
+async fn check(database: &str, look: &str) -> Result<()> {
     let from = Quire::dev().await?;
-    psql(&from, DATABASE)?;
+    psql(&from, database)?;
     let dump = client("pg_dump", &from)?.output().context("cannot run pg_dump (apt-get install postgresql-client)")?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
 
     let to = Quire::dev().await?;
     psql(&to, &String::from_utf8(dump.stdout)?)?;
-    assert_eq!(psql(&from, LOOK)?, psql(&to, LOOK)?);
+    assert_eq!(psql(&from, look)?, psql(&to, look)?);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_dump_restores_whole() -> Result<()> {
+    check(DATABASE, LOOK).await
+}
+
+#[tokio::test]
+async fn a_dump_names_things_as_they_are_called_now() -> Result<()> {
+    let database = "
+        CREATE TABLE t (a int, b int);
+        CREATE TABLE allowed (b int);
+        INSERT INTO t VALUES (1, 2), (3, 4);
+        INSERT INTO allowed VALUES (4);
+        CREATE VIEW plain AS SELECT * FROM t WHERE a > 1;
+        CREATE VIEW named (x) AS SELECT a FROM t UNION SELECT b FROM t;
+        CREATE VIEW starred (x, y) AS SELECT * FROM t UNION ALL SELECT * FROM t ORDER BY 1;
+        CREATE FUNCTION total() RETURNS bigint LANGUAGE sql BEGIN ATOMIC SELECT sum(a) FROM t; END;
+        CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
+        CREATE TRIGGER changed BEFORE UPDATE ON t FOR EACH ROW WHEN (old.a <> new.a) EXECUTE FUNCTION same();
+        CREATE POLICY seen ON t USING (a > 0 AND EXISTS (SELECT FROM allowed WHERE b = t.b AND b > a));
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY;
+        ALTER TABLE t RENAME a TO c;
+        ALTER TABLE t RENAME TO u;
+        ALTER TABLE u ADD d int;
+        ALTER TABLE allowed RENAME b TO e;
+        ALTER TABLE allowed RENAME TO permitted;";
+    let look = "
+        SELECT * FROM plain; SELECT * FROM named ORDER BY 1; SELECT * FROM starred ORDER BY 1; SELECT total();
+        UPDATE u SET c = c WHERE c = 1 RETURNING *;
+        CREATE ROLE reader; GRANT SELECT ON u, permitted TO reader; SET ROLE reader; SELECT * FROM u;";
+    check(database, look).await
 }

@@ -77,6 +77,8 @@ pub(crate) fn difference(theirs: &Outcome, ours: &Outcome, reading: Reading) -> 
     match (theirs, ours) {
         (Outcome::Late | Outcome::Lost(_), _) => None,
         (_, Outcome::Lost(error)) => Some(Difference::new(Kind::Died, error)),
+        // It has not even begun what we are still at.
+        (Outcome::Refused(theirs), Outcome::Late) if theirs.code == "0A000" => None,
         (_, Outcome::Late) => Some(Difference::new(Kind::Late, "")),
         (Outcome::Answer(_), Outcome::Refused(report)) => {
             let kind = match report.code.as_str() {

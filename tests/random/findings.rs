@@ -52,7 +52,7 @@ impl Findings {
             judgement = again;
         }
         let difference = judgement.difference.clone();
-        if !self.gaps_too && known::gap(&difference.cause).is_some() {
+        if !self.gaps_too && known::gap(&format!("{}: {}", difference.kind.label(), difference.cause)).is_some() {
             return Ok(());
         }
         let known_cause = (difference.kind, difference.cause.clone());

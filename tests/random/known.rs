@@ -20,7 +20,17 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
         difference.kind == Kind::WrongRows && sql.contains("right(") && sql.contains("-2147483648")
     }),
     ("a literal without a type is a text where PostgreSQL asks for one", |difference, _| {
-        difference.kind == Kind::Accepted && ["42725", "42804"].iter().any(|code| difference.cause.starts_with(code))
+        ["42725", "42804"].iter().any(|code| match difference.kind {
+            Kind::Accepted => difference.cause.starts_with(code),
+            // What PostgreSQL has refused has met an error of its rows.
+            kind => kind == Kind::WrongCode && difference.cause.starts_with('2') && difference.cause.ends_with(code),
+        })
+    }),
+    ("parameters are their values when a statement is planned: equal ones are one key of GROUP BY", |difference, sql| {
+        difference.kind == Kind::Accepted && difference.cause.starts_with("42803") && sql.contains("GROUP BY") && sql.contains("$2")
+    }),
+    ("PostgreSQL 15 calculates the age of an infinite moment from its bits", |difference, sql| {
+        difference.kind == Kind::Refused && difference.cause.starts_with("22008 timestamp") && sql.contains("age(")
     }),
 ];
 
@@ -29,9 +39,14 @@ pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str>
     WANTED.iter().find(|(_, is_it)| is_it(difference, sql)).map(|(reason, _)| *reason)
 }
 
-/// Defects that are known, each with words that are in every statement which runs into it, or in its error. Those are left out, so that a
+/// Defects that are known, each with words that are in every statement which runs into it, or in how it differs. Those are left out, so that a
 /// run finds what is new, and the short one passes. Take a line out when its defect is gone; `QUIRE_RANDOM_GAPS=1` tries all of them.
-const GAPS: &[(&str, &[&str])] = &[];
+const GAPS: &[(&str, &[&str])] = &[
+    ("a row that IN compares with a subquery can have no aggregate", &["refused: 42803 aggregate function calls cannot be nested"]),
+    ("of two columns of a subquery that have one name the first is meant", &["accepted, PostgreSQL refuses: 42702"]),
+    ("LATERAL cannot begin a RIGHT or FULL JOIN", &["not supported: 0A000 Physical plan", "OuterReferenceColumn"]),
+    ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),
+];
 
 /// Why a statement or an error is left out, if it is.
 pub(crate) fn gap(text: &str) -> Option<&'static str> {

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, Result, ScalarValue};
+use datafusion::common::{Column, Result, ScalarValue, plan_err};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, LogicalPlan, Operator, lit};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
@@ -39,6 +39,12 @@ impl OptimizerRule for PushedConditions {
             other => return self.0.rewrite(other, config),
         };
         let (mut filter, is_merged) = merged(filter);
+        // Who made a join of a subquery has added columns below its name, and the rule would panic. Such a subquery runs for each row.
+        if let LogicalPlan::SubqueryAlias(named) = filter.input.as_ref()
+            && named.schema.fields().len() != named.input.schema().fields().len()
+        {
+            return plan_err!("{} has lost columns on the way to a join", named.alias);
+        }
         let once = without_repeated(&filter.predicate);
         let is_changed = is_merged || once.is_some();
         if let Some(once) = once {

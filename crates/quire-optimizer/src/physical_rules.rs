@@ -3,6 +3,7 @@
 mod known_order;
 mod limited_groups;
 mod unsupported_plans;
+mod written_order;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub use known_order::is_less_known;
 use known_order::{KnownConstants, KnownOrder};
 use limited_groups::LimitedGroups;
 use unsupported_plans::Refused;
+use written_order::WrittenOrder;
 
 /// A rule on operators.
 pub type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -53,6 +55,8 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     rules[place] = Arc::new(OfFilters(rules[place].clone()));
     let place = rules.iter().position(is("LimitAggregation")).expect("DataFusion has this rule, when requirements are enforced");
     rules[place] = Arc::new(LimitedGroups);
+    let place = rules.iter().position(is("SanityCheckPlan")).expect("DataFusion has this rule, last");
+    rules[place] = Arc::new(WrittenOrder);
     // Plans have their shape by then, and dynamic filters are not yet in the scans: later, two parts alike would differ by what the
     // joins above them filter, and sharing one would lose rows.
     let place = rules.iter().position(is("EnsureCooperative")).expect("DataFusion has this rule, before dynamic filters");

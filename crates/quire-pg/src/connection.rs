@@ -292,8 +292,8 @@ impl Connection {
             let (began, sent) = (clock::now(), self.wire.total());
             let summary = statement.summary();
             let is_brief = self.session.is_brief(&statement);
-            let outcome = match statement.moves_forward().filter(|(name, _)| self.extended.has(name)) {
-                Some((portal, rows)) => self.move_portal(portal, rows).await?,
+            let outcome = match statement.portal_command().filter(|(name, _)| self.extended.has(name)) {
+                Some((portal, command)) => self.on_portal(portal, command).await?,
                 None => match self.guarded(is_brief, |session| session.run(statement).boxed()).await? {
                     Ok(response) => self.respond(response).await?,
                     Err(error) => Err(error),

@@ -12,7 +12,7 @@ use pgwire::messages::extendedquery::{
 };
 use pgwire::messages::response::EmptyQueryResponse;
 use quire_kit::clock;
-use quire_sql::{ParamValue, Prepared, Response, Rows, Shared, SqlError, TransactionStatus, WireType};
+use quire_sql::{OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus, WireType};
 use quire_types::SqlType;
 
 use crate::connection::{Connection, Done, Sent, tag_of};
@@ -236,14 +236,56 @@ impl Connection {
         self.wire.flush_if_full().await
     }
 
-    /// MOVE in a portal: passes over so many of its rows.
-    pub(crate) async fn move_portal(&mut self, name: String, rows: usize) -> Result<Result<Done, SqlError>, WireError> {
+    /// FETCH, MOVE or CLOSE of a portal, which is a cursor to statements.
+    pub(crate) async fn on_portal(&mut self, name: String, command: PortalCommand) -> Result<Result<Done, SqlError>, WireError> {
+        if self.session.transaction_status() == TransactionStatus::Failed {
+            return Ok(Err(SqlError::aborted_block()));
+        }
         let Some(mut portal) = self.extended.portals.remove(&name) else { return Ok(Err(no_portal(&name))) };
+        let (PortalCommand::Fetch(rows) | PortalCommand::Move(rows)) = command else {
+            return Ok(Ok(Done { tag: Some("CLOSE CURSOR".into()), rows: 0 }));
+        };
+        let Some(columns) = portal.prepared.as_ref().and_then(|prepared| prepared.columns.clone()) else {
+            return Ok(Err(SqlError::new("55000", format!("portal \"{name}\" gives no rows"))));
+        };
         if matches!(portal.progress, Progress::Bound)
             && let Err(error) = self.start(&mut portal).await?
         {
             return Ok(Err(error));
         }
+        let done = match command {
+            PortalCommand::Fetch(_) => self.fetch_from(&mut portal, &columns, rows).await?,
+            _ => self.move_in(&mut portal, rows).await?,
+        };
+        if done.is_ok() {
+            self.extended.portals.insert(name, portal);
+        }
+        Ok(done)
+    }
+
+    /// Sends so many of a portal's rows, in the formats that it was bound with.
+    async fn fetch_from(
+        &mut self,
+        portal: &mut Portal,
+        columns: &[OutputColumn],
+        rows: usize,
+    ) -> Result<Result<Done, SqlError>, WireError> {
+        match row_description(columns, Some(&portal.formats)) {
+            Ok(description) => self.wire.send(Out::RowDescription(description)),
+            Err(error) => return Ok(Err(error)),
+        }
+        let mut sent = Ok(Sent::Some(0));
+        if let Progress::Rows(results) = &mut portal.progress {
+            sent = self.send_rows(results, rows).await?;
+            if let Ok(Sent::All(_)) = sent {
+                portal.progress = Progress::Exhausted(results.tag);
+            }
+        }
+        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Done { tag: Some(format!("FETCH {rows}")), rows }))
+    }
+
+    /// Passes over so many of them.
+    async fn move_in(&mut self, portal: &mut Portal, rows: usize) -> Result<Result<Done, SqlError>, WireError> {
         let mut moved = 0;
         while moved < rows
             && let Progress::Rows(results) = &mut portal.progress
@@ -262,7 +304,6 @@ impl Connection {
             moved += piece.take(rows - moved).1;
             results.left = Some(piece).filter(|piece| !piece.is_taken());
         }
-        self.extended.portals.insert(name, portal);
         Ok(Ok(Done { tag: Some(format!("MOVE {moved}")), rows: 0 }))
     }
 
@@ -316,6 +357,8 @@ impl Connection {
                 Ok(Some(done)) => return Ok(Ok(done)),
                 Err(error) => return Ok(Err(error)),
             }
+        } else if self.session.transaction_status() == TransactionStatus::Failed {
+            return Ok(Err(SqlError::aborted_block()));
         }
         let results = match &mut portal.progress {
             Progress::Rows(results) => results,

@@ -36,6 +36,7 @@ pub use dml::copy_in::CopyIn;
 pub use dml::response::Response;
 pub use planner::engine::Engine;
 pub use session::connection::Session;
+pub use session::cursors::PortalCommand;
 pub use session::prepared::Prepared;
 pub use session::transaction_block::{Shared, TransactionStatus};
 pub use syntax::depth_limit::STACK_BYTES;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, Int32Builder, ListArray, ListBuilder, make_comparator};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Builder, ListArray, ListBuilder, make_comparator};
 use arrow::compute::kernels::cmp::{self, not_distinct};
-use arrow::compute::{SortOptions, filter, interleave, not};
+use arrow::compute::{SortOptions, cast, filter, ilike, interleave, like, nilike, nlike, not};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
@@ -18,6 +18,7 @@ use super::constant_sets::with_constant;
 use super::enums::{lists_of_places, places_of};
 use super::native::{Call, is_text, no_function_of, shown_type, sql_error};
 use super::overloads::{Form, Function, Gives, Kind, form};
+use super::regexp;
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape};
 
@@ -226,7 +227,7 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     if let Some(SqlType::Enum(id)) = SqlType::of_field(&call.fields[1]) {
         (lists, value) = (lists_of_places(&lists, id, call.home)?, places_of(&value, id, call.home)?);
     }
-    let mut out = vec![];
+    let (mut out, mut compiled) = (vec![], regexp::Compiled::default());
     for row in call.each_row() {
         let row = row?;
         if lists.is_null(row) {
@@ -242,6 +243,12 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
             "<=" => cmp::lt_eq(&one, &items)?,
             ">" => cmp::gt(&one, &items)?,
             ">=" => cmp::gt_eq(&one, &items)?,
+            _ if !is_text(&ty) => return Err(refused()),
+            "~~" => like(&one, &items)?,
+            "~~*" => ilike(&one, &items)?,
+            "!~~" => nlike(&one, &items)?,
+            "!~~*" => nilike(&one, &items)?,
+            op @ ("~" | "~*" | "!~" | "!~*") => matched(&value.slice(row, 1), &items, op, &mut compiled)?,
             other => return Err(sql_error(SqlError::unsupported(format!("{other} with ANY or ALL of an array")))),
         };
         let decided = truths.iter().any(|t| t == Some(any));
@@ -254,4 +261,12 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
         }));
     }
     bools(out.into_iter())
+}
+
+/// What `~` or one of its kind says of one text and each of some patterns.
+fn matched(text: &ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
+    let (text, patterns) = (cast(text, &DataType::Utf8View)?, cast(patterns, &DataType::Utf8View)?);
+    let text = text.as_string_view().iter().next().flatten();
+    let mut is_match = |(text, pattern)| compiled.is_match(text, pattern, op.ends_with('*')).map(|found| found != op.starts_with('!'));
+    patterns.as_string_view().iter().map(|pattern| text.zip(pattern).map(&mut is_match).transpose().map_err(sql_error)).collect()
 }

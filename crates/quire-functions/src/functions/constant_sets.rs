@@ -116,7 +116,9 @@ fn telling(items: &ArrayRef, op: &str, any: bool) -> Option<ArrayRef> {
     let descending = match op {
         "<" | "<=" => any,
         ">" | ">=" => !any,
-        _ => false,
+        "=" | "<>" => false,
+        // Each pattern tells something else.
+        _ => return None,
     };
     let sorted = sort_to_indices(items, Some(SortOptions { descending, nulls_first: false }), None).ok()?;
     let valid = items.len() - items.null_count();

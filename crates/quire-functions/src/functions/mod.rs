@@ -79,6 +79,7 @@ pub use long_constant::{is_long, shared_constant};
 mod strings;
 pub use strings::concatenation;
 mod text;
+pub use text::with_blanks;
 mod trigrams;
 pub use trigrams::{DISTANCE, SIMILAR, word_operator};
 mod unicode;

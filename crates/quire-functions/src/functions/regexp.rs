@@ -6,6 +6,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
 use regex::Regex;
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -151,6 +152,27 @@ fn compile(pattern: &str, options: &Options) -> std::result::Result<Expression, 
     };
     let Options { insensitive, dot_stops, lines, expanded, .. } = *options;
     Expression::new(&text, Reading { insensitive, dot_matches_line_end: !dot_stops, lines, expanded })
+}
+
+/// The patterns of `text ~ ANY (…)`, compiled once for the rows of a call.
+#[derive(Default)]
+pub(super) struct Compiled(HashMap<(String, bool), Expression>);
+
+impl Compiled {
+    /// Each may take megabytes.
+    const KEPT_MAX: usize = 64;
+
+    pub(super) fn is_match(&mut self, text: &str, pattern: &str, insensitive: bool) -> std::result::Result<bool, SqlError> {
+        let key = (pattern.to_string(), insensitive);
+        if let Some(known) = self.0.get(&key) {
+            return known.is_match(text);
+        }
+        let regex = compile(pattern, &Options::parse(if insensitive { "i" } else { "" })?)?;
+        if self.0.len() < Self::KEPT_MAX {
+            self.0.insert(key, regex.clone());
+        }
+        regex.is_match(text)
+    }
 }
 
 /// The pattern of a path's `like_regex`, whose flags are those of XQuery.

@@ -1,9 +1,9 @@
 //! Functions of text and bytes.
 
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::common::Result;
-use datafusion::logical_expr::{ScalarUDF, Volatility};
+use datafusion::logical_expr::{Expr, ScalarUDF, Volatility, lit};
 use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s};
@@ -19,6 +19,18 @@ use Kind::{Any, Bits, Bytea, Int4, Int8, Text};
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     [lengths(), substrings(), quotes(), joins()].into_iter().flatten().collect()
+}
+
+/// A `char(n)` with the blanks that fill up its length.
+pub fn with_blanks(value: Expr, length: u32) -> Expr {
+    let padded = |call: &Call| {
+        let lengths = call.arrays[1].as_primitive::<Int32Type>();
+        call.texts(call.text(0).iter().zip(lengths).map(|(text, length)| {
+            let blanks = |text: &str| " ".repeat((length.unwrap_or(0) as usize).saturating_sub(text.chars().count()));
+            Ok(text.map(|text| text.to_string() + &blanks(text)))
+        }))
+    };
+    Function::udf("quire_with_blanks", vec![form(&[Text, Int4], Gives::Is(Text), padded)]).call(vec![value, lit(length as i32)])
 }
 
 fn too_long() -> SqlError {

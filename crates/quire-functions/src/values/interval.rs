@@ -31,7 +31,7 @@ pub(crate) fn comparison_key(value: IntervalMonthDayNano) -> i128 {
 /// PostgreSQL's `interval_mul` and `interval_div`. `None` when out of range.
 pub(crate) fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     const DAY_SECONDS: f64 = 86_400.0;
-    let whole = |v: f64| (v.is_finite() && v.abs() < 2_147_483_648.0).then(|| v.trunc() as i32);
+    let whole = |v: f64| (-2_147_483_648.0..2_147_483_648.0).contains(&v).then(|| v.trunc() as i32);
     // What comes out whole but for the last bits of a float is whole.
     let settled = |v: f64| (v * 1e6).round_ties_even() / 1e6;
     let (months, days) = (scaled(f64::from(value.months)), scaled(f64::from(value.days)));

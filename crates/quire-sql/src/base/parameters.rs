@@ -214,7 +214,12 @@ const PARAMETERS: &[Parameter] = &[
     reported("server_version", SERVER_VERSION, Kind::ReadOnly, "PostgreSQL version that Quire reports."),
     p("server_version_num", "150000", Kind::ReadOnly, "The same as one number."),
     reported("session_authorization", "quire", Kind::Role, "The session's user; a superuser may become another."),
-    p("session_replication_role", "origin", Kind::OneOf(&["local", "origin", "replica"]), "Which triggers fire."),
+    p(
+        "session_replication_role",
+        "origin",
+        Kind::OneOf(&["local", "origin", "replica"]),
+        "Which triggers fire; `replica`, for superusers, leaves foreign keys unchecked, too.",
+    ),
     reported("standard_conforming_strings", "on", Kind::OneOf(&["on"]), "Always on: a backslash in an ordinary string stands for itself."),
     p("statement_timeout", "0", TIMEOUT, "Time after which a statement is cancelled; 0 is no limit."),
     p("synchronize_seqscans", "on", Kind::Bool, "Has no effect."),

@@ -19,6 +19,7 @@ use crate::ddl::altered_definition::Alteration;
 use crate::ddl::indexes::rename_index;
 use crate::ddl::policies::{self, PolicyOf};
 use crate::ddl::table_builder::NewTable;
+use crate::ddl::triggers;
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::materialized_views::{query_of, relation_of};
@@ -144,6 +145,7 @@ impl StatementContext {
             AlterTableOperation::OwnerTo { new_owner } => self.give_to(alteration.old.id, &new_owner, transaction)?,
             AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
                 alteration.rename_column(&old_column_name, &new_column_name)?;
+                triggers::rename_column(alteration.old.id, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
             }
             AlterTableOperation::EnableRowLevelSecurity => alteration.builder.def.row_security.enabled = true,
             AlterTableOperation::DisableRowLevelSecurity => alteration.builder.def.row_security.enabled = false,

@@ -282,7 +282,7 @@ pub(crate) fn mentions(sql: &str, column: &str) -> bool {
 }
 
 /// An expression's text after a column was renamed.
-fn renamed(sql: &str, from: &str, to: &str) -> Result<String, SqlError> {
+pub(super) fn renamed(sql: &str, from: &str, to: &str) -> Result<String, SqlError> {
     struct Rename<'a>(&'a str, &'a str);
     impl VisitorMut for Rename<'_> {
         type Break = ();

@@ -12,6 +12,7 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
+use crate::ddl::altered_definition::renamed;
 use crate::dml::response::Response;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
@@ -292,4 +293,17 @@ fn check_condition(create: &CreateTrigger, condition: &str) -> Result<(), SqlErr
 fn taken(name: &str, table: &ObjectName) -> SqlError {
     let table = split(table).map(|(_, name)| name).unwrap_or_default();
     SqlError::new("42710", format!("trigger \"{name}\" for relation \"{table}\" already exists"))
+}
+
+/// The conditions of a table's triggers follow a column to its new name.
+pub(super) fn rename_column(table: TableId, from: &str, to: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let triggers: Vec<_> = transaction.catalog().triggers_on(table).cloned().collect();
+    for was in triggers {
+        let condition = was.condition.as_ref().map(|sql| renamed(sql, from, to)).transpose()?;
+        if condition != was.condition {
+            let now = Some(Arc::new(TriggerDef { condition, ..was.as_ref().clone() }));
+            transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(was), now }))?;
+        }
+    }
+    Ok(())
 }

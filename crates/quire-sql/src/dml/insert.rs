@@ -311,7 +311,10 @@ impl StatementContext {
             reads: self.cell.get().reads_of(table.id),
         };
         let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
-        let effects = KeyEffects::of(table, self.engine.references.to(table.id, transaction.catalog()));
+        let mut effects = KeyEffects::of(table, self.engine.references.to(table.id, transaction.catalog()));
+        if !effects.is_empty() && self.replicates(transaction.catalog())? {
+            effects = KeyEffects { excluding: effects.excluding, ..KeyEffects::default() };
+        }
         let writer = TableWriter::new(Arc::new(target), write).with_effects(effects);
         Ok(writer.leaving(|constraint| transaction.deferred.is_deferred(table.id, constraint)))
     }

@@ -19,7 +19,7 @@ use crate::dml::returning_from::Joined;
 use crate::dml::returning_system;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::column_names::marked;
+use crate::syntax::column_names::{marked, parts};
 use crate::syntax::{bound_parameters, queries};
 
 /// A statement's RETURNING.
@@ -128,6 +128,7 @@ impl StatementContext {
         if !joined.is_empty() {
             return Box::pin(self.plan_joined(items, (alias, schema), &joined, &rows)).await;
         }
+        let origins = origins(&items, &table);
         let (items, (schema, rows)) = match returning_system::renamed(&items, &table, &alias)? {
             Some(items) => (items, returning_system::beside(&table, rows, replaced)?),
             None => (items, (schema, rows)),
@@ -136,8 +137,26 @@ impl StatementContext {
         let rows = rows.collect::<Result<Vec<_>, _>>().map_err(|e| SqlError::internal(e.to_string()))?;
         let provider = MemTable::try_new(schema, vec![rows]).map_err(datafusion_error)?;
         let written = self.cell.ephemeral.add(Arc::new(provider));
-        query::plan(&self.context, Statement::Query(queries::select(items, vec![written.named(alias)], None))).await
+        let mut planned = query::plan(&self.context, Statement::Query(queries::select(items, vec![written.named(alias)], None))).await?;
+        if origins.len() == planned.columns.len() {
+            for (column, at) in Arc::make_mut(&mut planned.columns).iter_mut().zip(origins) {
+                let Some(at) = at else { continue };
+                (column.table_oid, column.column_number, column.digits) = (table.id.0, at as i16 + 1, table.columns[at].digits);
+            }
+        }
+        Ok(planned)
     }
+}
+
+/// For each column of a RETURNING its place in the table, if it is one of the table's.
+fn origins(items: &[SelectItem], table: &TableDef) -> Vec<Option<usize>> {
+    let of_item = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
+            vec![parts(expr).last().and_then(|name| table.column_index(name))]
+        }
+        _ => (0..table.columns.len()).map(Some).collect(),
+    };
+    items.iter().flat_map(of_item).collect()
 }
 
 /// A column under the name that others know it by; a bare NULL is text.

@@ -144,13 +144,26 @@ pub(crate) fn has_triggers(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
 }
 
 impl StatementContext {
+    /// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys. That is for a superuser to say: 42501.
+    pub(crate) fn replicates(&self, catalog: &Catalog) -> Result<bool, SqlError> {
+        const SETTING: &str = "session_replication_role";
+        if self.settings.lock().get(SETTING)? != "replica" {
+            return Ok(false);
+        }
+        let identity = self.cell.identity()?;
+        match [identity.session, identity.current].into_iter().any(|role| catalog.access.is_superuser(role)) {
+            true => Ok(true),
+            false => Err(SqlError::new("42501", format!("permission denied to set parameter \"{SETTING}\""))),
+        }
+    }
+
     /// The triggers that a change of a table's rows may fire; `set` are the columns that an UPDATE sets.
     pub(crate) fn triggers(&self, table: &Arc<TableDef>, set: &[usize], transaction: &Transaction) -> Result<Option<Triggers>, SqlError> {
         let catalog = transaction.catalog();
         if catalog.triggers.is_empty() {
             return Ok(None);
         }
-        let replicates = self.settings.lock().get("session_replication_role")? == "replica";
+        let replicates = self.replicates(catalog)?;
         let mut all = enabled(catalog, table, replicates);
         // Those for each row of a partitioned table are each partition's, too.
         for above in catalog.ancestors(table).into_iter().filter(|_| table.is_partition()) {

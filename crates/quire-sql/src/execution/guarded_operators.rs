@@ -5,6 +5,7 @@
 //! memory. In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
 
 mod condition;
+mod once;
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -196,14 +197,14 @@ pub(crate) fn bytes_of(column: &ArrayRef) -> usize {
 pub(crate) struct AttendedExec {
     /// As it is in the plan.
     operator: Arc<dyn ExecutionPlan>,
-    /// What runs: the same, for a window function over rows that are counted.
+    /// What runs: the same, for a window function over rows that are counted, for a nested loop over a side that is read once.
     runs: Arc<dyn ExecutionPlan>,
     keeps: Option<(Keeps, Accounts)>,
 }
 
 impl AttendedExec {
     fn new(operator: Arc<dyn ExecutionPlan>, keeps: Option<Keeps>) -> Result<AttendedExec> {
-        let Some(keeps) = keeps else { return Ok(AttendedExec { runs: operator.clone(), operator, keeps: None }) };
+        let Some(keeps) = keeps else { return Ok(AttendedExec { runs: once::asking_once(operator.clone())?, operator, keeps: None }) };
         let accounts = Accounts::default();
         let counted = |input: &Arc<dyn ExecutionPlan>| -> Arc<dyn ExecutionPlan> {
             Arc::new(CountedExec { input: input.clone(), accounts: accounts.clone() })

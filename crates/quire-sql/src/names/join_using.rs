@@ -35,6 +35,11 @@ pub(crate) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>) {
     }
 }
 
+/// The columns of a query whose relations have their schemas; `None` if they are not known.
+pub(super) fn result_names(query: &Query, resolver: &Resolver<'_>) -> Option<Vec<String>> {
+    Written::new(resolver).result(query)
+}
+
 /// Stops where there is one.
 struct Search;
 
@@ -153,7 +158,10 @@ impl Written<'_> {
         for with in query.with.iter().flat_map(|with| &with.cte_tables) {
             let named: Vec<String> = with.alias.columns.iter().map(|column| fold(&column.name)).collect();
             // One that reads itself has no columns yet when they are asked for, unless it names them.
-            let columns = if named.is_empty() { self.result(&with.query) } else { Some(named) };
+            let columns = match self.result(&with.query) {
+                Some(own) => Some(named.iter().cloned().chain(own.into_iter().skip(named.len())).collect()),
+                None => Some(named).filter(|named| !named.is_empty()),
+            };
             self.withs.last_mut().expect("just pushed").push((fold(&with.alias.name), columns));
         }
     }

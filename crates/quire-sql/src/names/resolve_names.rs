@@ -16,6 +16,7 @@ use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
+use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
 use crate::names::{
     function_calls, function_relations, join_using, merge_clauses, populated_records, reg_casts, row_expansion, rows_in_changes,
@@ -63,6 +64,7 @@ pub(crate) fn resolve(
         row_expansion::write_out(&mut statement, &names.resolver());
     }
     join_using::write_out(&mut statement, &names.resolver());
+    grouped_keys::write_out(&mut statement, &names.resolver());
     if names.merges {
         merge_clauses::write_out(&mut statement, &names.resolver())?;
     }

@@ -17,6 +17,7 @@ use crate::names::reg_casts::schema_oid;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
+use crate::postgres::oids::database_oid;
 use crate::postgres::oids::{database_of_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
@@ -76,8 +77,8 @@ fn moment(at: Option<i64>) -> ScalarValue {
     ScalarValue::TimestampMicrosecond(at, Some("UTC".into()))
 }
 
-fn config(role: &RoleDef) -> Option<ScalarValue> {
-    (!role.settings.is_empty()).then(|| texts(role.settings.iter().map(|(name, value)| format!("{name}={value}"))))
+fn config(settings: &[(String, String)]) -> Option<ScalarValue> {
+    (!settings.is_empty()).then(|| texts(settings.iter().map(|(name, value)| format!("{name}={value}"))))
 }
 
 /// `pg_roles`, and `pg_authid`, which has the verifiers of passwords.
@@ -100,7 +101,7 @@ pub(super) fn roles(catalog: &Catalog, shows_passwords: bool) -> Vec<Row> {
             true => row.insert("rolpassword", ScalarValue::Utf8(role.password.as_ref().map(|password| password.0.clone()))),
             false => {
                 row.insert("rolpassword", text("********"));
-                config(role).into_iter().for_each(|config| row.insert("rolconfig", config));
+                config(&role.settings).into_iter().for_each(|config| row.insert("rolconfig", config));
             }
         }
         row
@@ -123,7 +124,7 @@ pub(super) fn users(catalog: &Catalog, shows_passwords: bool) -> Vec<Row> {
             ("passwd", ScalarValue::Utf8(password)),
             ("valuntil", moment(role.valid_until)),
         ]);
-        config(role).into_iter().for_each(|config| row.insert("useconfig", config));
+        config(&role.settings).into_iter().for_each(|config| row.insert("useconfig", config));
         row
     };
     catalog.access.roles.values().filter(|role| role.logs_in).map(|role| row(role)).collect()
@@ -151,10 +152,12 @@ pub(super) fn members(catalog: &Catalog) -> Vec<Row> {
     members.collect()
 }
 
-/// `pg_db_role_setting`: what the sessions of a role begin with.
+/// `pg_db_role_setting`: what the sessions of a role, or in a database, begin with.
 pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
-    let row = |role: &Arc<RoleDef>| Some(Row::from([("setdatabase", oid(0)), ("setrole", oid(role.id.0)), ("setconfig", config(role)?)]));
-    catalog.access.roles.values().filter_map(row).collect()
+    let row = |database, role, settings| Some(Row::from([("setdatabase", database), ("setrole", role), ("setconfig", config(settings)?)]));
+    let roles = catalog.access.roles.values().filter_map(|role| row(oid(0), oid(role.id.0), &role.settings));
+    let databases = catalog.databases.values().filter_map(|database| row(oid(database_oid(database.id)), oid(0), &database.settings));
+    roles.chain(databases).collect()
 }
 
 /// `pg_default_acl`.

@@ -44,21 +44,9 @@ pub(super) fn pretty(sql: &str, table: Option<&TableDef>) -> String {
     printed.map_or_else(|| sql.to_string(), |texts| texts.join(", "))
 }
 
-/// A CHECK's expression over the table's columns.
+/// A CHECK's expression, or a policy's, over the table's columns.
 pub(crate) fn check(table: &TableDef, sql: &str, pretty: bool) -> String {
-    over(table, sql, pretty, &|name| Some(name.to_string()))
-}
-
-/// A policy's condition, whose text may know columns by names that they had.
-pub(super) fn condition(table: &TableDef, sql: &str, now: &dyn Fn(&str) -> Option<String>) -> String {
-    over(table, sql, false, now)
-}
-
-fn over(table: &TableDef, sql: &str, pretty: bool, now: &dyn Fn(&str) -> Option<String>) -> String {
-    let columns = |_: Option<&str>, name: &str| {
-        let name = now(name)?;
-        table.columns.iter().find(|c| c.name == name).map(|c| (quoted(&name), c.ty))
-    };
+    let columns = |_: Option<&str>, name: &str| table.columns.iter().find(|c| c.name == name).map(|c| (quoted(name), c.ty));
     match parse_sql_expression(sql).ok().and_then(|expr| Printer { columns: &columns, pretty }.print(&expr)) {
         Some(printed) => printed.text,
         None if pretty => as_written(sql),

@@ -11,22 +11,21 @@ use quire_types::{Catalog, Need, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, R
 
 use crate::SqlError;
 use crate::names::planner_schema::letter;
+use crate::names::views_as_now;
 use crate::pg_catalog::rows::{Row, oid, oids, text, texts, truth};
 use crate::pg_catalog::udf::{argument, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{deparse, udf};
 use crate::postgres::oids::schema_name;
+use crate::syntax::expressions::parse_sql_expression;
 use crate::transaction::scope::ScopeCell;
 
 /// A condition as PostgreSQL writes it back, with what things are called now.
-fn shown(table: &TableDef, expr: Option<&PolicyExpr>) -> ScalarValue {
+fn shown(catalog: &Catalog, table: &TableDef, expr: Option<&PolicyExpr>) -> ScalarValue {
     ScalarValue::Utf8(expr.map(|expr| {
-        let own = expr.reads.first().map(|own| own.columns.as_slice()).unwrap_or_default();
-        let now = |name: &str| {
-            let (id, _) = own.iter().find(|(_, then)| then == name)?;
-            table.column(*id).map(|column| column.name.clone())
-        };
-        deparse::condition(table, &expr.sql, &now)
+        let Ok(mut condition) = parse_sql_expression(&expr.sql) else { return format!("({})", expr.sql) };
+        views_as_now::in_policy(&mut condition, &expr.reads, table, catalog);
+        deparse::check(table, &condition.to_string(), false)
     }))
 }
 
@@ -45,8 +44,8 @@ pub(super) fn policies(catalog: &Catalog) -> Vec<Row> {
             ("polcmd", text(letter(policy.command))),
             ("polpermissive", truth(!policy.restrictive)),
             ("polroles", oids(policy.roles.iter().map(|role| role.0.into()))),
-            ("polqual", shown(table, policy.using.as_ref())),
-            ("polwithcheck", shown(table, policy.check.as_ref())),
+            ("polqual", shown(catalog, table, policy.using.as_ref())),
+            ("polwithcheck", shown(catalog, table, policy.check.as_ref())),
         ])
     })
 }
@@ -69,8 +68,8 @@ pub(super) fn listed(seen: &Seen<'_>) -> Vec<Row> {
             ("permissive", text(if policy.restrictive { "RESTRICTIVE" } else { "PERMISSIVE" })),
             ("roles", texts(policy.roles.iter().map(name))),
             ("cmd", text(command)),
-            ("qual", shown(table, policy.using.as_ref())),
-            ("with_check", shown(table, policy.check.as_ref())),
+            ("qual", shown(seen.catalog, table, policy.using.as_ref())),
+            ("with_check", shown(seen.catalog, table, policy.check.as_ref())),
         ])
     })
 }

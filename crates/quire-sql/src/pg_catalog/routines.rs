@@ -13,7 +13,7 @@ use crate::SqlError;
 use crate::names::function_calls::shown_name;
 use crate::names::functions::{shown_type, value_type};
 use crate::names::reg_casts::{type_oid as type_oid_named, user_type_oid};
-use crate::names::view_references::name_anew;
+use crate::names::views_as_now::in_statement;
 use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, function_oids};
@@ -215,7 +215,7 @@ pub(super) fn argument_default(seen: &Seen<'_>, oid: i64, number: i64) -> Option
 pub(super) fn body(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let FunctionBody::Parsed { sql, reads } = &found(seen, oid)?.body else { return None };
     let mut statements = parse(sql).ok()?;
-    statements.iter_mut().for_each(|statement| name_anew(statement, reads, seen.catalog));
+    statements.iter_mut().for_each(|statement| in_statement(statement, reads, seen.catalog));
     let statements: Vec<String> = statements.iter().map(|statement| format!(" {statement};\n")).collect();
     Some(format!("BEGIN ATOMIC\n{}END", statements.concat()))
 }

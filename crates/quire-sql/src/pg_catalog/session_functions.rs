@@ -96,6 +96,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_backend_pid", DataType::Int32, |cell, _, n| Ok(Arc::new(Int32Array::from(vec![cell.backend_pid(); n])))),
         ("pg_is_in_recovery", DataType::Boolean, |_, _, n| Ok(truths(vec![false; n]))),
         ("txid_current", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
+        ("pg_current_xact_id", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
         ("pg_size_pretty", DataType::Utf8, |_, args, _| describe(args, |bytes| Some(size_pretty(bytes)))),
     ];
     register_all(context, cell, functions);

@@ -22,6 +22,10 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_function(context, cell, CATALOG_VERSION, DataType::Int64, |cell, _, rows| {
         Ok(Arc::new(Int64Array::from_value(i64::from(cell.get().view.lsn.0 as u32), rows)))
     });
+    // Figures are counted at once, and each statement reads them anew: there is nothing to forget or to wait for.
+    for name in ["pg_stat_clear_snapshot", "pg_stat_force_next_flush"] {
+        register_function(context, cell, name, DataType::Utf8View, |_, _, rows| Ok(nothing(std::iter::repeat_n(true, rows))));
+    }
     register_function(context, cell, "pg_stat_reset", DataType::Utf8View, |cell, _, rows| {
         let catalog = cell.catalog();
         if !catalog.access.is_superuser(cell.identity()?.current) {

@@ -10,6 +10,7 @@ use quire_types::{SqlType, ViewDef};
 
 use crate::names::resolver::Resolver;
 use crate::names::view_references::written;
+use crate::names::views_as_now::{Wildcards, with_names, with_relations};
 use crate::pg_catalog::deparse::{Printer, as_written};
 use crate::pg_catalog::object_names::with_constants_named;
 use crate::pg_catalog::visible_catalog::Seen;
@@ -18,8 +19,13 @@ use crate::syntax::identifiers::fold;
 /// The definition, with a semicolon at its end.
 pub(super) fn definition(seen: &Seen<'_>, view: &ViewDef, pretty: bool) -> String {
     let Some(query) = written(view) else { return format!(" {};", as_written(&view.sql)) };
-    let set_out = Writer::new(seen, &query, pretty).and_then(|writer| writer.query(&query, view));
-    with_constants_named(seen, set_out.unwrap_or_else(|| format!(" {};", as_written(&query.to_string()))))
+    let as_now = |wildcards| with_relations(query.clone(), &view.reads, seen.catalog, wildcards);
+    let plain = as_now(Wildcards::WrittenOut);
+    let set_out = Writer::new(seen, &plain, view, pretty).and_then(|writer| writer.query(&plain, view)).unwrap_or_else(|| {
+        let named = with_names(as_now(Wildcards::Kept), view, &Resolver { catalog: seen.catalog, search_path: seen.path });
+        format!(" {};", as_written(&named.to_string()))
+    });
+    with_constants_named(seen, set_out)
 }
 
 /// A relation in FROM.
@@ -38,13 +44,13 @@ struct Writer {
 
 impl Writer {
     /// `None` when the query is not a plain selection from tables and views.
-    fn new(seen: &Seen<'_>, query: &Query, pretty: bool) -> Option<Writer> {
+    fn new(seen: &Seen<'_>, query: &Query, view: &ViewDef, pretty: bool) -> Option<Writer> {
         let select = plain(query)?;
         let mut sources = vec![];
         for from in &select.from {
-            sources.push(source(seen, &from.relation)?);
+            sources.push(source(seen, &from.relation, view)?);
             for join in &from.joins {
-                sources.push(source(seen, &join.relation)?);
+                sources.push(source(seen, &join.relation, view)?);
             }
         }
         Some(Writer { sources, pretty })
@@ -184,11 +190,13 @@ fn plain(query: &Query) -> Option<&Select> {
     ordinary.then_some(select)
 }
 
-fn source(seen: &Seen<'_>, factor: &TableFactor) -> Option<Source> {
+fn source(seen: &Seen<'_>, factor: &TableFactor, view: &ViewDef) -> Option<Source> {
     let TableFactor::Table { name, alias, args: None, .. } = factor else { return None };
     let resolver = Resolver { catalog: seen.catalog, search_path: seen.path };
     let (id, relation, columns) = if let Some(table) = resolver.find_table(name).ok()? {
-        let columns = table.columns.iter().map(|c| (c.name.clone(), c.ty)).collect();
+        let read = view.reads.iter().find(|read| read.id == table.id);
+        let then = table.columns.iter().filter(|column| read.is_none_or(|read| read.columns.iter().any(|(id, _)| *id == column.id)));
+        let columns = then.map(|column| (column.name.clone(), column.ty)).collect();
         (table.id, table.name.clone(), columns)
     } else {
         let view = resolver.find_view(name).ok()??;

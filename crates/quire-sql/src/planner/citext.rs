@@ -8,16 +8,16 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DataFusionError, Result};
 use datafusion::functions::string;
-use datafusion::logical_expr::expr::{InList, Like, ScalarFunction};
+use datafusion::logical_expr::expr::{Like, ScalarFunction};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, WindowFunctionDefinition, cast, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, cast, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{self, CAST, citext_extreme, citext_key, over_frames};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 
 use crate::planner::comparison_keys::by_key;
-use crate::planner::node_expressions::rewritten;
+use crate::planner::node_expressions::{self, rewritten};
 use crate::planner::operands::{Kind, Side, is_untyped, operand_field, operator_of, typed};
 
 /// What gives rows, which are lists where it is called.
@@ -101,23 +101,10 @@ fn has_citexts(expr: &Expr, schema: &DFSchema) -> bool {
     operand_field(expr, schema).is_ok_and(|field| SqlType::of_field(&field) == Some(SqlType::Citext.array()))
 }
 
-/// What is compared with each other where that is not said by an operator.
-fn operands(expr: &mut Expr) -> Vec<&mut Expr> {
-    match expr {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom, right }) => vec![left, right],
-        Expr::InList(InList { expr, list, .. }) => std::iter::once(expr.as_mut()).chain(list).collect(),
-        Expr::Case(Case { expr: Some(operand), when_then_expr, .. }) => {
-            std::iter::once(operand.as_mut()).chain(when_then_expr.iter_mut().map(|(value, _)| value.as_mut())).collect()
-        }
-        Expr::ScalarFunction(call) if matches!(call.func.name(), "nullif" | "greatest" | "least") => call.args.iter_mut().collect(),
-        _ => vec![],
-    }
-}
-
 /// Constants take the type of the others, but for one that CASE compares: that is a text. Beside a text all are texts.
 fn chosen(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_case = matches!(expr, Expr::Case(_));
-    let mut operands = operands(&mut expr);
+    let mut operands = node_expressions::compared(&mut expr);
     if !operands.iter().any(|operand| is_citext(operand, schema)) {
         return Ok(Transformed::no(expr));
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::common::DFSchema;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, JoinType, LogicalPlan};
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, JoinType, LogicalPlan};
 use quire_functions::functions::{CAST, ENUM_RANGE, LISTED, STACKED};
 use quire_types::{Reg, SqlType, TableDef};
 
@@ -45,6 +45,33 @@ pub(crate) fn wire_type_of(plan: &LogicalPlan, column: usize) -> Option<WireType
         function @ Expr::ScalarFunction(call) => {
             noted_array(call, input).map(WireType::Array).or_else(|| row_type(function, call, input).map(WireType::of))
         }
+        _ => None,
+    }
+}
+
+/// Of a column that comes from a UNION of `text` and `varchar`, its type in the first query that has no constant there.
+pub(crate) fn text_of_union(plan: &LogicalPlan, column: usize) -> Option<SqlType> {
+    match plan {
+        LogicalPlan::Union(union) => {
+            let is_constant =
+                |query: &LogicalPlan| origin(query, column).is_some_and(|(expr, _)| matches!(uncast(expr), Expr::Literal(..)));
+            let type_of = |query: &Arc<LogicalPlan>| {
+                let computed = || wire_type_of(query, column).map(WireType::stored);
+                text_of_union(query, column).or_else(computed).or_else(|| SqlType::of_field(query.schema().fields().get(column)?))
+            };
+            let types: Vec<SqlType> = union.inputs.iter().filter(|query| !is_constant(query)).map(type_of).collect::<Option<_>>()?;
+            let first = *types.first().filter(|first| matches!(first, SqlType::Text | SqlType::Varchar(_)))?;
+            Some(if types.len() == union.inputs.len() && types.iter().all(|ty| *ty == first) { first } else { without_length(first) })
+        }
+        LogicalPlan::Projection(projection) => {
+            let Expr::Column(named) = plain(projection.expr.get(column)?) else { return None };
+            text_of_union(&projection.input, projection.input.schema().maybe_index_of_column(named)?)
+        }
+        LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Distinct(Distinct::All(_)) => text_of_union(plan.inputs().first()?, column),
         _ => None,
     }
 }
@@ -166,9 +193,15 @@ fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
             let keys = aggregate.schema.fields().len() - aggregate.aggr_expr.len();
             Some((plain(aggregate.aggr_expr.get(column.checked_sub(keys)?)?), aggregate.input.schema().as_ref()))
         }
-        LogicalPlan::Sort(_) | LogicalPlan::Limit(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => {
-            origin(plan.inputs().first()?, column)
-        }
+        LogicalPlan::Distinct(Distinct::On(distinct)) => match plain(distinct.select_expr.get(column)?) {
+            Expr::Column(named) => origin(&distinct.input, distinct.input.schema().maybe_index_of_column(named)?),
+            expr => Some((expr, distinct.input.schema().as_ref())),
+        },
+        LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Distinct(_) => origin(plan.inputs().first()?, column),
         _ => None,
     }
 }

@@ -20,12 +20,12 @@ use crate::base::result::WireType;
 use crate::planner::column_origins::wire_type_of;
 use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
-use crate::planner::{citext, comparison_keys, composites, unnested_arrays};
+use crate::planner::{citext, comparison_keys, composites, padded_texts, unnested_arrays};
 use crate::{SqlError, values};
 
 /// The plan as it was written, with its enums in order.
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
-    let plan = citext::apply(plan)?;
+    let plan = padded_texts::apply(citext::apply(plan)?)?;
     let Some(types) = types(state) else { return Ok(plan) };
     let home = functions::home_of(state.config_options());
     // What is above a column that is found to be an enum must hear of it.
@@ -60,7 +60,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPl
 
 /// Likewise an expression by itself, over these columns.
 pub(crate) fn apply_to(expr: Expr, schema: &DFSchema, state: &SessionState) -> Result<Expr> {
-    let expr = comparison_keys::apply_to(citext::apply_to(expr, schema)?, schema)?;
+    let expr = comparison_keys::apply_to(padded_texts::apply_to(citext::apply_to(expr, schema)?, schema)?, schema)?;
     let Some(types) = types(state) else { return Ok(expr) };
     let home = functions::home_of(state.config_options());
     Ok(expr.transform_up(|expr| in_order(expr, schema, &types, &home))?.data)

@@ -318,6 +318,8 @@ fn of_different(function: Expr) -> Expr {
     match function.unalias() {
         Expr::AggregateFunction(AggregateFunction { func, mut params }) => {
             params.args = params.args.into_iter().map(one).collect();
+            // They can be ordered by nothing but themselves.
+            params.order_by.iter_mut().for_each(|key| key.expr = one(std::mem::take(&mut key.expr)));
             Expr::AggregateFunction(AggregateFunction { func, params })
         }
         other => other,

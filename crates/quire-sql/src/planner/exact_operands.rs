@@ -96,6 +96,9 @@ pub(super) fn number(types: &[DataType]) -> Option<DataType> {
 pub(super) fn as_number(expr: Expr, given: &DataType, wanted: &DataType) -> Result<Expr> {
     Ok(match wanted {
         DataType::LargeBinary if given.is_numeric() => exact(expr)?,
+        DataType::Float32 if is_exact(given) || matches!(given, DataType::Decimal128(..)) => {
+            cast_udf().call(vec![expr, Expr::Literal(ScalarValue::Utf8(Some(SqlType::Float4.name())), None)])
+        }
         DataType::Float64 if is_exact(given) => as_float(expr),
         DataType::Float64 if given.is_numeric() && given != wanted => cast(expr, wanted.clone()),
         _ => expr,

@@ -12,6 +12,7 @@ use quire_types::{
 use crate::base::result::{OutputColumn, WireType};
 use crate::names::functions::{is_polymorphic, shown_type, value_type};
 use crate::names::resolver::{Relation, Resolver};
+use crate::names::views_as_now;
 use crate::names::{function_parameters, view_references};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -44,7 +45,7 @@ impl StatementContext {
         for parsed in &mut parsed {
             let Command::Sql(statement) = &mut parsed.command else { continue };
             if let Some(reads) = reads {
-                view_references::name_anew(statement, reads, &catalog);
+                views_as_now::in_statement(statement, reads, &catalog);
             }
             function_parameters::number(statement, function, &resolver);
         }

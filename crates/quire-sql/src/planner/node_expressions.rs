@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchemaRef, Result};
-use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::expr::{Exists, InList, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, Subquery};
 
 /// A node with its expressions changed and its columns' names kept.
 pub(crate) fn rewritten(
@@ -43,6 +43,19 @@ pub(super) fn chosen(expr: &Expr) -> Vec<&Expr> {
         Expr::Case(case) => case.when_then_expr.iter().map(|(_, result)| result.as_ref()).chain(case.else_expr.as_deref()).collect(),
         Expr::ScalarFunction(call) if call.func.name() == "coalesce" => call.args.iter().collect(),
         Expr::ScalarFunction(call) if call.func.name() == "nullif" => call.args.iter().take(1).collect(),
+        _ => vec![],
+    }
+}
+
+/// What is compared with each other where that is not said by an operator.
+pub(super) fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom, right }) => vec![left, right],
+        Expr::InList(InList { expr, list, .. }) => std::iter::once(expr.as_mut()).chain(list).collect(),
+        Expr::Case(Case { expr: Some(operand), when_then_expr, .. }) => {
+            std::iter::once(operand.as_mut()).chain(when_then_expr.iter_mut().map(|(value, _)| value.as_mut())).collect()
+        }
+        Expr::ScalarFunction(call) if matches!(call.func.name(), "nullif" | "greatest" | "least") => call.args.iter_mut().collect(),
         _ => vec![],
     }
 }

@@ -33,8 +33,9 @@ const OF_TEXTS: [&str; 13] = [
 /// The plan with such notes.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let has_one = |node: &LogicalPlan| {
-        Ok(node.schema().fields().iter().any(|field| noted(field).is_some())
-            || has_expression(node, |expr| cast_type(expr).is_some_and(|ty| matches!(ty, SqlType::Reg(_))))?)
+        let is_one = |ty: Option<SqlType>| matches!(ty, Some(SqlType::Reg(_))) || is_array_of_them(ty);
+        let mut noted_fields = node.schema().fields().iter().filter(|field| field.data_type().is_nested() || noted(field).is_some());
+        Ok(noted_fields.any(|field| is_one(SqlType::of_field(field))) || has_expression(node, |expr| is_one(cast_type(expr)))?)
     };
     if !contains_node(&plan, has_one)? {
         return Ok(plan);
@@ -48,6 +49,10 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         if is_other && !node.transformed { node.map_data(LogicalPlan::recompute_schema) } else { Ok(node) }
     })?;
     Ok(changed.data)
+}
+
+fn is_array_of_them(ty: Option<SqlType>) -> bool {
+    matches!(ty.and_then(SqlType::element), Some(SqlType::Reg(_)))
 }
 
 fn noted(field: &Field) -> Option<Reg> {
@@ -70,11 +75,21 @@ fn cast(expr: Expr, ty: SqlType) -> Expr {
 }
 
 fn with_notes(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
-    if let Some(reg) = chosen(&expr).into_iter().find_map(|value| type_of(value, schema)) {
+    let among = match &expr {
+        Expr::ScalarFunction(call) if matches!(call.func.name(), "greatest" | "least") => call.args.iter().collect(),
+        other => chosen(other),
+    };
+    if let Some(reg) = among.into_iter().find_map(|value| type_of(value, schema)) {
         return Transformed::yes(cast(expr, SqlType::Reg(reg)));
     }
     let is_cast_to_text = cast_type(&expr).is_some_and(SqlType::is_read_as_text);
     let Expr::ScalarFunction(mut call) = expr else { return Transformed::no(expr) };
+    if let ("array_to_string", Some(array)) = (call.func.name(), call.args.first_mut())
+        && operand_field(array, schema).is_ok_and(|field| is_array_of_them(SqlType::of_field(&field)))
+    {
+        *array = cast(std::mem::take(array), SqlType::Text.array());
+        return Transformed::yes(Expr::ScalarFunction(call));
+    }
     let makes_text = is_cast_to_text || OF_TEXTS.contains(&call.func.name());
     let mut is_changed = false;
     for argument in call.args.iter_mut().filter(|_| makes_text) {

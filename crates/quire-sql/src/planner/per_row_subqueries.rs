@@ -93,10 +93,11 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
         infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)
     };
     // The planner refuses some of these before it looks for joins.
-    let correlated = has_subquery(&plan, &|subquery| !subquery.outer_ref_columns.is_empty()).then(|| plan.clone());
+    let correlated = has_subquery(&plan, &has_correlation).then(|| plan.clone());
     let plan = match (analyzed(plan), correlated) {
         (Err(error), Some(plan)) if is_about_groups(&error) => analyzed(where_needed(plan, state, &is_grouped)?.data)?,
         (Err(error), Some(plan)) if is_about_windows(&error) => analyzed(where_needed(plan, state, &has_windows)?.data)?,
+        (Err(error), Some(plan)) if is_about_sides(&error) => analyzed(where_needed(plan, state, &has_sides)?.data)?,
         (analyzed, _) => analyzed?,
     };
     // Not before: a call gives the type that is known then, and IN compares the types that both sides have then.
@@ -178,6 +179,16 @@ fn is_about_windows(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::Plan(message) if message.starts_with("Window expressions should not contain a mixed"))
 }
 
+fn has_sides(subquery: &Subquery) -> bool {
+    let is_uneven = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Join(join) if join.join_type != JoinType::Inner));
+    !subquery.outer_ref_columns.is_empty() && subquery.subquery.exists(is_uneven).unwrap_or(false)
+}
+
+/// Nor for one that reads that row on the wrong side of an outer join, INTERSECT or EXCEPT.
+fn is_about_sides(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::Plan(message) if message.starts_with("Accessing outer reference columns is not allowed"))
+}
+
 /// Whether a subquery within `plan` reads columns that are not of the query it is in.
 fn is_read_past(plan: &LogicalPlan) -> bool {
     let reads_past = |node: &LogicalPlan| {
@@ -214,12 +225,17 @@ pub(crate) async fn physical_plan(
             Ok((physical, None))
         }
         // All names have been found before: it was lost on the way to a join.
-        Err(error) if is_of_planning(&error) && has_subquery(plan, &|subquery| !subquery.outer_ref_columns.is_empty()) => {
+        Err(error) if is_of_planning(&error) && has_subquery(plan, &has_correlation) => {
             let called = everywhere(plan.clone(), state, true)?;
             Box::pin(session.create_physical_plan(&called)).await.map(|physical| (physical, None)).map_err(|_| error)
         }
         planned => planned.map(|(physical, optimized)| (physical, Some(optimized))),
     }
+}
+
+/// Whether a subquery, or one within it, reads a query around it.
+fn has_correlation(subquery: &Subquery) -> bool {
+    !subquery.outer_ref_columns.is_empty() || has_subquery(&subquery.subquery, &has_correlation)
 }
 
 /// The plan with `x > ALL (SELECT …)` and its kind written with EXISTS, for which there are calls.

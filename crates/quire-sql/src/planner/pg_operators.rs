@@ -629,7 +629,9 @@ impl PgOperators {
             let sum = Expr::BinaryExpr(BinaryExpr::new(Box::new(l), operator, Box::new(r)));
             return Ok(Some(constant_sum(sum)));
         }
-        let refused = |a: &Side, b: &Side| a.is_text() && a.unknown().is_none() && (b.is_number() || b.ty.is_temporal());
+        let refused = |a: &Side, b: &Side| {
+            (a.is_text() && a.unknown().is_none() || a.ty == DataType::Boolean) && (b.is_number() || b.ty.is_temporal())
+        };
         if refused(left, right) || refused(right, left) {
             return Err(no_operator(op, left, right));
         }
@@ -796,6 +798,15 @@ impl PgOperators {
         if left.is_list() && right.is_list() && !matches!(operator, Operator::Eq | Operator::NotEq) {
             let order = self.call("quire_array_order", vec![left.expr.clone(), right.expr.clone()]);
             return Ok(compare(order, Expr::Literal(ScalarValue::Int32(Some(0)), None)));
+        }
+        // The planner would compare them as reals, which hold integers up to 24 bits.
+        let is_long = |side: &Side| match &side.expr {
+            Expr::Literal(ScalarValue::Int32(Some(value)), _) => value.unsigned_abs() > 1 << 24,
+            _ => matches!(side.ty, DataType::Int32 | DataType::Int64),
+        };
+        if left.ty == DataType::Float32 && is_long(right) || right.ty == DataType::Float32 && is_long(left) {
+            let double = |side: &Side| Expr::Cast(Cast::new(Box::new(side.expr.clone()), DataType::Float64));
+            return Ok(compare(double(left), double(right)));
         }
         // A day against a moment that is a midnight: compare days, which is what scans and statistics hold.
         match (&left.ty, &right.expr) {

@@ -161,6 +161,11 @@ fn with_columns(plan: LogicalPlan, names: &[Option<String>]) -> Result<Query, Sq
         {
             column.ty = ty;
         }
+        if matches!(column.ty, WireType::Scalar(SqlType::Text | SqlType::Varchar(_)))
+            && let Some(ty) = column_origins::text_of_union(&plan, at)
+        {
+            column.ty = WireType::Scalar(ty);
+        }
     }
     Ok(Query { plan, is_optimized: false, columns: Arc::new(columns) })
 }
@@ -187,6 +192,7 @@ fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusi
     crate::planner::ties::apply(plan)
         .and_then(crate::planner::set_operations::apply)
         .and_then(crate::planner::intersect_except_all::apply)
+        .and_then(|plan| crate::planner::deep_laterals::apply(plan, session))
         .and_then(|plan| crate::planner::subqueries_below::apply(plan, session))
         .and_then(|plan| crate::planner::per_row_subqueries::apply(plan, session))
         .and_then(crate::planner::correlated_columns::apply)

@@ -18,6 +18,9 @@ use crate::planner::{exact_operands, type_coercion, union_literals};
 
 /// The plan of a statement, or of a relation in its FROM, with such types. What a sub-query gives as a value was planned with already.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_one =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::Union(_)) || matches!(node, LogicalPlan::Join(join) if is_set_operation(join));
+    let plan = if plan.exists(|node| Ok(is_one(node)))? { type_coercion::with_choices(plan)? } else { plan };
     let plan = named_alike(flat(union_literals::apply(plan)?)?)?;
     let mut is_found = false;
     plan.apply(|node| {
@@ -30,7 +33,8 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let changed = plan.transform_up(|node| {
         let wanted = common_types(&node);
         Ok(Transformed::yes(match node {
-            LogicalPlan::Union(union) if wanted.iter().any(Option::is_some) => {
+            // Also where all is of one type by now: a UNION keeps the types that it has when it is asked for them again.
+            LogicalPlan::Union(union) => {
                 let inputs = union.inputs.into_iter().map(|input| typed(input, &wanted)).collect::<Result<_>>()?;
                 LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)
             }
@@ -145,7 +149,8 @@ fn common_type(types: &[DataType]) -> Option<DataType> {
     if types.iter().all(|ty| ty == *first) || !known.iter().all(|ty| is_number(ty)) && !known.iter().all(|ty| is_moment(ty)) {
         return None;
     }
-    type_coercion::met(types)
+    type_coercion::real(types)
+        .or_else(|| type_coercion::met(types))
         .or_else(|| digits_of_each(types))
         .or_else(|| others.iter().try_fold((*first).clone(), |common, ty| type_union_coercion(&common, ty)))
 }

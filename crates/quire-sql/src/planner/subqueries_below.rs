@@ -1,4 +1,4 @@
-//! Sub-queries in ORDER BY, in the ON of a join, in keys of groups, and in FILTER and ORDER BY of aggregates and windows.
+//! Sub-queries in ORDER BY, in the ON of a join, in keys of groups, with DISTINCT ON, and in FILTER and ORDER BY of aggregates and windows.
 //!
 //! The planner takes those that read columns of the query around them in a select list and in WHERE only. So what rows are ordered or grouped by
 //! becomes a column below, and the condition of an inner join one above it. In that of an outer join, a sub-query that reads one
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::logical_plan::{Aggregate, Window};
+use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, DistinctOn, Window};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
 use quire_optimizer::contains_node;
@@ -32,6 +32,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
         LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join, state).map(Transformed::yes),
         LogicalPlan::Join(join) => conditions_above(join).map(Transformed::yes),
         LogicalPlan::Aggregate(aggregate) => grouped(aggregate).map(Transformed::yes),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => first_rows(distinct).map(Transformed::yes),
         LogicalPlan::Window(window) => windows(window).map(Transformed::yes),
         other => Ok(Transformed::no(other)),
     })?;
@@ -49,6 +50,7 @@ fn is_to_move(node: &LogicalPlan) -> bool {
         LogicalPlan::Aggregate(aggregate) => {
             aggregate.group_expr.iter().any(has_subquery) || aggregate.aggr_expr.iter().any(has_subquery_beside)
         }
+        LogicalPlan::Distinct(Distinct::On(_)) => node.expressions().iter().any(has_subquery),
         LogicalPlan::Window(window) => window.window_expr.iter().any(has_subquery),
         _ => false,
     }
@@ -125,6 +127,19 @@ fn grouped(aggregate: Aggregate) -> Result<LogicalPlan> {
     let (keys, functions) = (below.read(group_expr)?, below.read(aggr_expr)?);
     let plan = LogicalPlan::Aggregate(Aggregate::try_new(below.above(input)?, keys, functions)?);
     named_as(plan, &schema, 0..)
+}
+
+fn first_rows(distinct: DistinctOn) -> Result<LogicalPlan> {
+    let DistinctOn { on_expr, select_expr, sort_expr, input, schema } = distinct;
+    let mut below = Below::default();
+    let on = below.read(on_expr)?;
+    let items = below.read(select_expr)?.into_iter().enumerate().map(|(at, item)| item.unalias().alias(format!("{KEY}item{at}"))).collect();
+    let sorted = |keys: Vec<SortExpr>| -> Result<Vec<SortExpr>> {
+        let read = below.read(keys.iter().map(|key| key.expr.clone()).collect())?;
+        Ok(keys.into_iter().zip(read).map(|(key, expr)| SortExpr { expr, ..key }).collect())
+    };
+    let order = sort_expr.map(sorted).transpose()?;
+    named_as(LogicalPlan::Distinct(Distinct::On(DistinctOn::try_new(on, items, order, below.above(input)?)?)), &schema, 0..)
 }
 
 fn windows(window: Window) -> Result<LogicalPlan> {

@@ -10,15 +10,17 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::expr::{InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::expr_rewriter::coerce_plan_expr_for_schema;
 use datafusion::logical_expr::expr_schema::cast_subquery;
 use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, Union, Values, cast};
+use quire_functions::functions::is_exact;
 use quire_optimizer::{contains_node, has_expression};
 
 use crate::planner::exact_operands;
+use crate::planner::node_expressions::rewritten;
 
 /// Functions that give one of their arguments.
 const CHOOSING: [&str; 3] = ["coalesce", "greatest", "least"];
@@ -38,7 +40,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         has_new_columns |= is_mixed;
         let node = if is_mixed { Transformed::yes(with_common_columns(node)?) } else { Transformed::no(node) };
         let node = node.transform_data(|node| {
-            crate::planner::node_expressions::rewritten(node, |expr, _| {
+            rewritten(node, |expr, _| {
                 let expr = match compared(&expr, &schema) {
                     Some(target) => Transformed::yes(with_compared(expr, &target, &schema)?),
                     None => Transformed::no(expr),
@@ -66,6 +68,30 @@ pub(super) fn settled(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     }
 }
 
+/// The plan with such types for `coalesce` and its kind, before a set operation goes by them.
+pub(super) fn with_choices(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_open = |expr: &Expr, schema: &DFSchema| {
+        matches!(expr, Expr::ScalarFunction(call) if CHOOSING.contains(&call.func.name()))
+            && target(expr, schema).is_some_and(|wanted| expr.get_type(schema).is_ok_and(|given| given != wanted))
+    };
+    let has_open = |node: &LogicalPlan| has_expression(node, |expr| is_open(expr, &schema_of(node)));
+    if !plan.exists(has_open)? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up(|node| {
+        let node = match node {
+            LogicalPlan::Union(union) => LogicalPlan::Union(Union::try_new_with_loose_types(union.inputs)?),
+            other => other.recompute_schema()?,
+        };
+        let schema = schema_of(&node);
+        let node = rewritten(node, |expr, _| {
+            if is_open(&expr, &schema) { settled(expr, &schema).map(Transformed::yes) } else { Ok(Transformed::no(expr)) }
+        })?;
+        Ok(Transformed::yes(node.data))
+    })?;
+    Ok(changed.data)
+}
+
 /// The columns that a node's expressions read.
 fn schema_of(node: &LogicalPlan) -> DFSchemaRef {
     match node.inputs().as_slice() {
@@ -77,6 +103,12 @@ fn schema_of(node: &LogicalPlan) -> DFSchemaRef {
 /// The type at which values meet where the planner has another idea of it, or none.
 pub(super) fn met(types: &[DataType]) -> Option<DataType> {
     moment(types).or_else(|| double(types)).or_else(|| exact_operands::number(types))
+}
+
+/// Real, if one of some reals and numerics is chosen. An operator meets them as double precision.
+pub(super) fn real(types: &[DataType]) -> Option<DataType> {
+    let has_numerics = types.iter().any(|ty| is_decimal(ty) || is_exact(ty));
+    (has_numerics && types.contains(&DataType::Float32) && !types.contains(&DataType::Float64)).then_some(DataType::Float32)
 }
 
 /// Double precision, if there are numerics and floats.
@@ -194,7 +226,7 @@ fn target(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
     let met = |operands: &[&Expr]| self::met(&types_of(operands));
     let chosen = |operands: &[&Expr]| {
         let types = types_of(operands);
-        self::met(&types).or_else(|| widest(&types))
+        real(&types).or_else(|| self::met(&types)).or_else(|| widest(&types))
     };
     match expr {
         // It gives its first argument, and compares that with another kind of moment as it is.
@@ -204,7 +236,10 @@ fn target(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
         }
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() || is_distinction(*op) => met(&[left, right]),
         Expr::Between(Between { expr, low, high, .. }) => met(&[expr, low, high]),
-        Expr::InList(InList { expr, list, .. }) => met(&std::iter::once(expr.as_ref()).chain(list).collect::<Vec<_>>()),
+        Expr::InList(InList { expr, list, .. }) => {
+            let types = types_of(&std::iter::once(expr.as_ref()).chain(list).collect::<Vec<_>>());
+            real(&types).filter(|_| list.len() > 1).or_else(|| self::met(&types))
+        }
         Expr::InSubquery(InSubquery { expr, subquery, .. }) => self::met(&[type_of(expr)?, type_of_rows(subquery)?]),
         Expr::SetComparison(SetComparison { expr, subquery, .. }) => self::met(&[type_of(expr)?, type_of_rows(subquery)?]),
         Expr::Case(case) => chosen(&results(case)),

@@ -42,7 +42,7 @@ fn has_untyped(group: &[&Expr]) -> bool {
 }
 
 /// Operands of an expression that have one type, as many groups of them as there are.
-fn groups(expr: &Expr) -> Vec<Vec<&Expr>> {
+pub(super) fn groups(expr: &Expr) -> Vec<Vec<&Expr>> {
     match expr {
         Expr::InList(InList { expr, list, .. }) => vec![std::iter::once(expr.as_ref()).chain(list).collect()],
         Expr::Case(Case { expr, when_then_expr, else_expr }) => {

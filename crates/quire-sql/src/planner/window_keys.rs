@@ -59,11 +59,16 @@ fn is_computed(key: &Expr) -> bool {
     !matches!(key, Expr::Column(_))
 }
 
-/// Above a join, or of no column at all.
+/// Rows that are sorted by a comparison are not known to be: see quire-optimizer, `written_order`.
+fn has_operator(key: &Expr) -> bool {
+    key.exists(|expr| Ok(matches!(expr, Expr::BinaryExpr(_)))).unwrap_or(true)
+}
+
+/// Above a join, of no column at all, or with an operator.
 fn has_computed_key(node: &LogicalPlan) -> Result<bool> {
     let LogicalPlan::Window(window) = node else { return Ok(false) };
     let is_joined = window.input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
-    let fails = |key: &Expr| is_computed(key) && (is_joined || !key.any_column_refs());
+    let fails = |key: &Expr| is_computed(key) && (is_joined || !key.any_column_refs() || has_operator(key));
     has_expression(node, |expr| matches!(expr, Expr::WindowFunction(window) if window.params.partition_by.iter().any(fails)))
 }
 

@@ -76,7 +76,7 @@ impl Session {
         if let Some(known) = asked.as_ref().and_then(|asked| self.statement.described(asked)) {
             return Ok(known);
         }
-        let (parameters, refused) = parameter_types::parameter_types(self, statement, given).await?;
+        let (parameters, refused) = Box::pin(parameter_types::parameter_types(self, statement, given)).await?;
         let columns = Box::pin(self.result_columns(statement, &parameters)).await;
         // That parameters are texts then is not the user's fault, but the constant is.
         let columns = columns.map_err(|error| refused.unwrap_or(error))?;

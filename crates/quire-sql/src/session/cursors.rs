@@ -163,16 +163,30 @@ impl Session {
     }
 }
 
+/// What a statement asks of a cursor that a portal of the protocol can do, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortalCommand {
+    /// FETCH of so many of the next rows.
+    Fetch(usize),
+    /// MOVE past them.
+    Move(usize),
+    /// CLOSE.
+    Close,
+}
+
 impl Parsed {
-    /// The cursor or portal that a MOVE goes on in, and by how many rows.
-    pub fn moves_forward(&self) -> Option<(String, usize)> {
-        let Command::Pg(statement) = &self.command else { return None };
-        match statement.as_ref() {
-            PgStatement::Move { cursor, direction } => match wanted(direction) {
-                Ok(Wanted::Forward(count)) => Some((fold(cursor), count)),
+    /// The cursor or portal of such a statement, and what it asks.
+    pub fn portal_command(&self) -> Option<(String, PortalCommand)> {
+        let forward = |direction| if let Ok(Wanted::Forward(count)) = wanted(direction) { Some(count) } else { None };
+        match &self.command {
+            Command::Pg(statement) if let PgStatement::Move { cursor, direction } = statement.as_ref() => {
+                Some((fold(cursor), PortalCommand::Move(forward(direction)?)))
+            }
+            command => match command.sql()? {
+                Statement::Fetch { name, direction, into: None, .. } => Some((fold(name), PortalCommand::Fetch(forward(direction)?))),
+                Statement::Close { cursor: CloseCursor::Specific { name } } => Some((fold(name), PortalCommand::Close)),
                 _ => None,
             },
-            _ => None,
         }
     }
 }

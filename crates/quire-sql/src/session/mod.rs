@@ -4,6 +4,7 @@ pub(crate) mod advisory_lock_calls;
 pub(crate) mod advisory_locks;
 pub(crate) mod analysis;
 pub(crate) mod as_of;
+mod assigned_parameters;
 mod condition_parameters;
 pub(crate) mod connection;
 pub(crate) mod copy_from_stdin;

@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, Query, SetExpr,
-    Statement, Value, Visitor,
+    self, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, Query, Statement, Value,
+    Visitor, WindowFrameBound, WindowFrameUnits, WindowType,
 };
 use quire_syntax::{Visit, visit_expressions, visit_expressions_mut};
-use quire_types::{ArgumentMode, Catalog, PolicyCommand, SqlType};
+use quire_types::{ArgumentMode, Catalog, SqlType};
 
 use crate::SqlError;
 use crate::base::result::WireType;
 use crate::names::functions::{Given, choose, is_polymorphic, value_type};
 use crate::names::reg_casts::is_oid;
 use crate::names::user_function::ARGUMENT;
-use crate::planner::query;
 use crate::planner::wire_type::wire_type;
+use crate::planner::{parameter_fields, query};
 use crate::postgres::signatures;
-use crate::session::condition_parameters;
 use crate::session::connection::Session;
+use crate::session::{assigned_parameters, condition_parameters};
 use crate::syntax::bound_parameters::parameter_number;
 use crate::syntax::identifiers::fold;
 use crate::syntax::modifying_ctes::changes_within;
@@ -39,6 +39,7 @@ pub(crate) async fn parameter_types(
     statement: &Statement,
     given: &[Option<WireType>],
 ) -> Result<(Vec<WireType>, Option<SqlError>), SqlError> {
+    let statement = if let Statement::Explain { statement, .. } = statement { statement } else { statement };
     let count = highest_parameter(statement)?.max(given.len());
     if count == 0 {
         return Ok((vec![], None));
@@ -51,7 +52,7 @@ pub(crate) async fn parameter_types(
         }
     }
     from_casts(statement, &mut found);
-    from_limits(statement, &mut found);
+    from_counts(statement, &mut found);
     condition_parameters::find(statement, &mut found);
     let catalog = session.statement.cell.catalog();
     let _: ControlFlow<()> = statement.visit(&mut Arguments(&mut found, &catalog));
@@ -60,8 +61,7 @@ pub(crate) async fn parameter_types(
         _ => vec![],
     };
     for part in parts.iter().copied().chain([statement]) {
-        from_insert(session, part, &mut found);
-        from_update(session, part, &mut found);
+        assigned_parameters::find(session, part, &mut found);
     }
     if found.len() < count {
         let mut statement = statement.clone();
@@ -73,7 +73,7 @@ pub(crate) async fn parameter_types(
         // The query behind a statement that changes rows says what its parameters are, too.
         let mut inferred = found.clone();
         for part in parts.into_iter().chain([&statement]) {
-            if let Some(query) = query_behind(session, part) {
+            for query in query_behind(session, part).into_iter().chain(assigned_parameters::query_of_conflicts(part)) {
                 refused = refused.or(from_planner(session, &query, &mut inferred).await);
             }
         }
@@ -130,7 +130,8 @@ fn array_of(item: WireType) -> WireType {
     match item {
         WireType::Scalar(ty) => WireType::of(ty.array()),
         WireType::Oid => WireType::Oids,
-        WireType::Name | WireType::QuotedChar | WireType::Unknown => WireType::Array(SqlType::Text),
+        WireType::Name => WireType::Names,
+        WireType::QuotedChar | WireType::Unknown => WireType::Array(SqlType::Text),
         array @ (WireType::Array(_) | WireType::Vector(_) | WireType::Oids | WireType::Names) => array,
     }
 }
@@ -191,14 +192,14 @@ fn from_casts(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
     });
 }
 
-/// LIMIT and OFFSET of all queries in it.
-fn from_limits(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
-    let _: ControlFlow<()> = statement.visit(&mut Limits(found));
+/// What counts rows or characters: LIMIT and OFFSET of all queries in it, the bounds of frames, and those of `substr`.
+fn from_counts(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
+    let _: ControlFlow<()> = statement.visit(&mut Counts(found));
 }
 
-struct Limits<'a>(&'a mut BTreeMap<usize, WireType>);
+struct Counts<'a>(&'a mut BTreeMap<usize, WireType>);
 
-impl Visitor for Limits<'_> {
+impl Visitor for Counts<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
@@ -206,6 +207,28 @@ impl Visitor for Limits<'_> {
             for n in limit.iter().chain(offset.iter().map(|offset| &offset.value)).filter_map(parameter_number) {
                 self.0.entry(n).or_insert(WireType::Scalar(SqlType::Int8));
             }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        let (counts, ty): (Vec<&Expr>, _) = match expr {
+            Expr::Substring { substring_from, substring_for, shorthand: true, .. } => {
+                (substring_from.iter().chain(substring_for).map(AsRef::as_ref).collect(), SqlType::Int4)
+            }
+            Expr::Function(Function { over: Some(WindowType::WindowSpec(spec)), .. }) => {
+                let frames = spec.window_frame.iter().filter(|frame| frame.units != WindowFrameUnits::Range);
+                let bounds = frames.flat_map(|frame| std::iter::once(&frame.start_bound).chain(&frame.end_bound));
+                let offsets = bounds.filter_map(|bound| match bound {
+                    WindowFrameBound::Preceding(offset) | WindowFrameBound::Following(offset) => offset.as_deref(),
+                    WindowFrameBound::CurrentRow => None,
+                });
+                (offsets.collect(), SqlType::Int8)
+            }
+            _ => return ControlFlow::Continue(()),
+        };
+        for n in counts.into_iter().filter_map(parameter_number) {
+            self.0.entry(n).or_insert(WireType::Scalar(ty));
         }
         ControlFlow::Continue(())
     }
@@ -299,50 +322,15 @@ impl Visitor for Arguments<'_> {
     }
 }
 
-/// `UPDATE … SET column = $1`: the column's type.
-fn from_update(session: &Session, statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
-    let Statement::Update(update) = statement else { return };
-    let ast::TableFactor::Table { name, .. } = &update.table.relation else { return };
-    let path = session.statement.search_path();
-    let catalog = session.statement.cell.get().catalog;
-    let resolver = crate::names::resolver::Resolver { catalog: &catalog, search_path: &path };
-    let Ok(relation) = resolver.changed_relation(name, PolicyCommand::Update) else { return };
-    for (name, ty) in crate::dml::set_clause::assigned_parameters(relation.shown(), &update.assignments) {
-        if let Some(n) = name.strip_prefix('$').and_then(|n| n.parse().ok()) {
-            found.entry(n).or_insert(WireType::of(ty));
-        }
-    }
-}
-
-/// `INSERT … VALUES ($1, …)`: the columns' types.
-fn from_insert(session: &Session, statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
-    let Statement::Insert(insert) = statement else { return };
-    let Some(SetExpr::Values(rows)) = insert.source.as_ref().map(|s| s.body.as_ref()) else { return };
-    let Ok(table) = session.statement.insert_table(insert) else { return };
-    let columns: Vec<SqlType> = if insert.columns.is_empty() {
-        table.columns.iter().map(|c| c.ty).collect()
-    } else {
-        let names = insert.columns.iter().filter_map(|c| c.0.last().and_then(|p| p.as_ident()).map(fold));
-        names.filter_map(|n| table.column_index(&n).map(|i| table.columns[i].ty)).collect()
-    };
-    for row in &rows.rows {
-        for (expr, ty) in row.iter().zip(&columns) {
-            if let Some(n) = parameter_number(expr) {
-                found.entry(n).or_insert(WireType::of(*ty));
-            }
-        }
-    }
-}
-
 /// What the planner infers from comparisons and the like; it may fail to plan without types, and then the rest is text. Returns its error if that
 /// is of a constant, which would be one whatever the parameters are.
 async fn from_planner(session: &Session, statement: &Statement, found: &mut BTreeMap<usize, WireType>) -> Option<SqlError> {
     let Ok(statement) = prepare_expressions(statement.clone()) else { return None };
     let mut state = Box::new(session.statement.context.state());
-    match Box::pin(query::as_written(&mut state, statement)).await.map(|plan| plan.get_parameter_fields()) {
+    match Box::pin(query::as_written(&mut state, statement)).await.map(|plan| parameter_fields::of(&plan)) {
         Ok(Ok(fields)) => {
             for (name, field) in fields {
-                if let (Some(n), Some(field)) = (name.strip_prefix('$').and_then(|n| n.parse().ok()), field) {
+                if let Some(n) = name.strip_prefix('$').and_then(|n| n.parse().ok()) {
                     found.entry(n).or_insert_with(|| match wire_type(&field) {
                         // Beside nothing, as in `pg_sleep(1) || $1`, it is a text.
                         WireType::Scalar(SqlType::Void) => WireType::Scalar(SqlType::Text),

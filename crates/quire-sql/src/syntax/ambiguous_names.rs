@@ -49,7 +49,7 @@ fn value(item: &SelectItem) -> Option<&Expr> {
 }
 
 /// `t.x` and `x` may be one column.
-fn is_same(a: &Expr, b: &Expr) -> bool {
+pub(super) fn is_same(a: &Expr, b: &Expr) -> bool {
     a == b || is_column(a) && is_column(b) && may_be_one(&parts(a), &parts(b))
 }
 

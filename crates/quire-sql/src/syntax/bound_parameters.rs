@@ -48,6 +48,7 @@ pub(crate) fn as_nulls(part: &mut impl VisitMut, types: &[WireType]) {
         match types.get(n - 1) {
             Some(WireType::Scalar(ty)) => cast_to(null, *ty),
             Some(WireType::Array(item)) => null_array(*item),
+            Some(WireType::Oid) => cast_to(null, SqlType::Int8),
             Some(WireType::Oids) => null_array(SqlType::Int8),
             Some(WireType::Names) => null_array(SqlType::Text),
             _ => null,
@@ -150,7 +151,7 @@ pub(crate) fn literal(value: &ParamValue, ty: WireType) -> Result<Expr, SqlError
             }
             let items = value.as_list_opt::<i32>().map(|l| l.value(0));
             let items = items.ok_or_else(|| SqlError::internal("an array parameter is no array"))?;
-            if items.is_empty() || !Shape::split(&items).0.is_plain() {
+            if items.is_empty() || item == SqlType::QuotedChar || !Shape::split(&items).0.is_plain() {
                 // Nothing else would say of what it is, or with what its dimensions begin.
                 let mut text = vec![];
                 write_array(&items, item, Style::default(), &mut text);

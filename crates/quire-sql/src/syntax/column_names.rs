@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectNamePart, OrderBy, OrderByKind, Query,
-    Select, SelectItem, SetExpr, Statement, TrimWhereField, Value,
+    Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef, TrimWhereField, Value,
 };
 
 use quire_functions::functions::{AS_JSON, AS_JSONB};
@@ -63,6 +63,11 @@ pub(crate) fn name_columns(statement: &mut Statement) -> Vec<Option<String>> {
     let mut columns: HashMap<String, Vec<Vec<String>>> = HashMap::new();
     let mut renamed = vec![];
     let mut uses: HashMap<&str, usize> = HashMap::new();
+    let qualified = select.projection.iter().filter_map(|item| match item {
+        SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)) => parts.last().map(fold),
+        _ => None,
+    });
+    let qualified: HashSet<String> = qualified.collect();
     names.iter().flatten().for_each(|name| *uses.entry(name).or_default() += 1);
     for (i, item) in select.projection.iter_mut().enumerate() {
         let Some(name) = &names[i] else { continue };
@@ -86,7 +91,8 @@ pub(crate) fn name_columns(statement: &mut Statement) -> Vec<Option<String>> {
             }
             // To the planner `t.x`, in ORDER BY or beside it, and a result called `x` are two of one name, and so is one called `t.x`.
             SelectItem::ExprWithAlias { expr, alias }
-                if parts(expr).last() != Some(name) && (sorted.contains(name) || is_by_number && !unique || name.contains('.')) =>
+                if parts(expr).last() != Some(name)
+                    && (sorted.contains(name) || qualified.contains(name) || is_by_number && !unique || name.contains('.')) =>
             {
                 *alias = marked(name, i);
                 if unique {
@@ -142,6 +148,18 @@ pub(crate) fn name_apart(body: &mut SetExpr) {
     }
 }
 
+/// Names what the right side of a set operation computes beside its columns: the planner would give it the name that the left side has in its
+/// place, which may be that of one of them.
+pub(crate) fn name_computed(body: &mut SetExpr) {
+    let is_plain = |item: &SelectItem| !matches!(item, SelectItem::UnnamedExpr(expr) if !is_column(expr));
+    let Some(select) = leading_select(body).filter(|select| select.projection.iter().any(is_plain)) else { return };
+    for (i, item) in select.projection.iter_mut().enumerate().filter(|(_, item)| !is_plain(item)) {
+        if let SelectItem::UnnamedExpr(expr) = item {
+            *item = SelectItem::ExprWithAlias { alias: marked(&column_name(expr), i), expr: expr.clone() };
+        }
+    }
+}
+
 /// Has the planner tell columns apart that have the name of one before them.
 pub(crate) fn mark_namesakes(select: &mut Select) {
     let mut seen = HashSet::new();
@@ -166,6 +184,13 @@ pub(crate) fn derived_names(body: &SetExpr) -> Option<Vec<String>> {
     }
 }
 
+/// Columns that a list of aliases does not reach keep their names.
+pub(crate) fn complete_aliases(alias: &mut TableAlias, query: &Query) {
+    let Some(names) = derived_names(&query.body).filter(|_| !alias.columns.is_empty()) else { return };
+    let missing = names.into_iter().skip(alias.columns.len()).map(|name| Ident::with_quote('"', name));
+    alias.columns.extend(missing.map(|name| TableAliasColumnDef { name, data_type: None }));
+}
+
 /// Names the columns of a query that others refer to by them: in FROM, or in WITH.
 pub(crate) fn name_derived(query: &mut Query) {
     let Some(select) = leading_select(&mut query.body) else { return };
@@ -183,7 +208,8 @@ pub(crate) fn name_derived(query: &mut Query) {
     }
 }
 
-/// Gives the columns that a query with LATERAL selects their own names: of one of a relation before it, the planner would forget whose it is now.
+/// Gives the columns that a query with LATERAL, or within a subquery, selects their own names: of one of a relation outside it,
+/// the planner would forget whose it is now.
 pub(crate) fn name_outer(query: &mut Query) {
     let Some(select) = leading_select(&mut query.body) else { return };
     for item in &mut select.projection {

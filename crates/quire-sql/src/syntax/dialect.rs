@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -53,7 +53,15 @@ macro_rules! dialect {
 
             /// `SELECT 1 FOR UPDATE`: the word is no name for the column.
             fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
-                *keyword != Keyword::FOR && POSTGRES.is_column_alias(keyword, parser)
+                *keyword != Keyword::FOR && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
+            }
+
+            fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+                POSTGRES.is_table_alias(keyword, parser) || is_free_word(*keyword, parser)
+            }
+
+            fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+                plain_name(parser).or_else(|| prefix_operation(parser))
             }
 
             /// What fails to be read behind another word is read again with that word as a name, and so twice for each such word around it.
@@ -74,7 +82,7 @@ macro_rules! dialect {
             }
 
             fn parse_infix(&self, parser: &mut Parser, expr: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-                collated(parser, expr).or_else(|| between_symmetric(parser, expr))
+                collated(parser, expr).or_else(|| between_symmetric(parser, expr)).or_else(|| among_subqueries(parser, expr))
             }
 
             fn prec_value(&self, precedence: Precedence) -> u8 {
@@ -123,6 +131,71 @@ macro_rules! dialect {
             }
         }
     };
+}
+
+/// Whether a word that begins a clause of other databases is a name here; the parser is behind it.
+fn is_free_word(word: Keyword, parser: &Parser) -> bool {
+    use Keyword as K;
+    let is_free = matches!(word, K::TOP | K::VIEW | K::SORT | K::CLUSTER | K::DISTRIBUTE | K::GLOBAL | K::OUTPUT | K::SETTINGS | K::FORMAT)
+        || matches!(word, K::START | K::CONNECT | K::SAMPLE | K::OPEN | K::PARTITION | K::EXPLAIN | K::PIVOT | K::EXCLUDE);
+    is_free && !parser.peek_keyword(K::BY)
+}
+
+/// `interval - 1`, `trim`: columns, where nothing follows that would make more of the word.
+fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+    if !matches!(word.keyword, Keyword::INTERVAL | Keyword::TRIM | Keyword::EXISTS | Keyword::STRUCT) {
+        return None;
+    }
+    let says_more = matches!(
+        parser.peek_nth_token_ref(1).token,
+        Token::LParen
+            | Token::SingleQuotedString(_)
+            | Token::EscapedStringLiteral(_)
+            | Token::DollarQuotedString(_)
+            | Token::Number(..)
+            | Token::Placeholder(_)
+    );
+    (!says_more).then(|| parser.parse_identifier().map(Expr::Identifier))
+}
+
+/// `~1 + 1`: such an operator takes the whole sum.
+fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let op = match parser.peek_token_ref().token {
+        Token::Tilde => UnaryOperator::BitwiseNot,
+        Token::AtSign => UnaryOperator::PGAbs,
+        Token::PGSquareRoot => UnaryOperator::PGSquareRoot,
+        Token::PGCubeRoot => UnaryOperator::PGCubeRoot,
+        _ => return None,
+    };
+    parser.advance_token();
+    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::PgOther)).map(|expr| Expr::UnaryOp { op, expr: Box::new(expr) }))
+}
+
+/// `x IN ((SELECT 1), 2)`: the parser takes a list that begins with a subquery for that subquery.
+fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
+    let all = (parser.index()..).map(|at| &parser.token_at(at).token);
+    let mut tokens = all.filter(|token| !matches!(token, Token::Whitespace(_))).take_while(|token| **token != Token::EOF).peekable();
+    let negated = tokens.next_if(|token| keyword(token) == K::NOT).is_some();
+    if keyword(tokens.next()?) != K::IN || *tokens.next()? != Token::LParen || *tokens.next()? != Token::LParen {
+        return None;
+    }
+    let mut depth = 1;
+    tokens.find(|token| {
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        depth == 0
+    })?;
+    let next = tokens.next()?;
+    if *next == Token::RParen
+        || matches!(keyword(next), K::UNION | K::INTERSECT | K::EXCEPT | K::ORDER | K::LIMIT | K::OFFSET | K::FETCH | K::FOR)
+    {
+        return None;
+    }
+    (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());
+    let list = parser.parse_comma_separated(Parser::parse_expr).and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
+    Some(list.map(|list| Expr::InList { expr: Box::new(expr.clone()), list, negated }))
 }
 
 /// `x::text COLLATE "C"`: behind a cast the parser does not expect it.

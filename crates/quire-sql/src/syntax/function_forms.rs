@@ -17,6 +17,7 @@ use crate::syntax::casts::{cast_to, typed_cast};
 use crate::syntax::expressions::{self};
 use crate::syntax::identifiers::fold;
 use crate::syntax::named_arguments::put_in_place;
+use crate::syntax::operator_forms::array_of_rows;
 use crate::syntax::type_operators::{type_argument, unnested};
 
 /// Begins the text of the subscript that `(c).zip` is to the planner; see `planner::composites`.
@@ -52,7 +53,13 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
         Expr::AtTimeZone { timestamp, time_zone } => {
             *expr = call("timezone", vec![taken(time_zone), taken(timestamp)]);
         }
-        Expr::Substring { expr: value, substring_from, substring_for, .. } => {
+        Expr::Substring { expr: value, substring_from, substring_for, shorthand, .. } => {
+            // `substr` takes no patterns.
+            for count in substring_from.iter_mut().chain(substring_for.iter_mut()).filter(|_| *shorthand) {
+                if matches!(count.as_ref(), Expr::Value(value) if matches!(value.value, Value::SingleQuotedString(_))) {
+                    **count = typed_cast(taken(count), SqlType::Int4);
+                }
+            }
             let mut arguments = vec![taken(value)];
             match (substring_from, substring_for) {
                 (Some(from), length) => {
@@ -104,13 +111,15 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
         Expr::BinaryOp { left, op: BinaryOperator::PGStartsWith, right } => *expr = call("starts_with", vec![taken(left), taken(right)]),
         Expr::Like { any, negated, expr: value, pattern, .. } => {
             let like = |value, pattern| Expr::Like { negated: *negated, any: false, expr: value, pattern, escape_char: None };
-            if let Some(alternatives) = like_each(value, pattern, *any, like) {
+            let op = if *negated { BinaryOperator::PGNotLikeMatch } else { BinaryOperator::PGLikeMatch };
+            if let Some(alternatives) = like_each(value, pattern, *any, op, like) {
                 *expr = alternatives;
             }
         }
         Expr::ILike { any, negated, expr: value, pattern, .. } => {
             let like = |value, pattern| Expr::ILike { negated: *negated, any: false, expr: value, pattern, escape_char: None };
-            if let Some(alternatives) = like_each(value, pattern, *any, like) {
+            let op = if *negated { BinaryOperator::PGNotILikeMatch } else { BinaryOperator::PGILikeMatch };
+            if let Some(alternatives) = like_each(value, pattern, *any, op, like) {
                 *expr = alternatives;
             }
         }
@@ -341,23 +350,35 @@ fn numbered(mut expr: Expr) -> Expr {
     expr
 }
 
-/// `x LIKE ANY (ARRAY[a, b])` is `x LIKE a OR x LIKE b`, and with ALL, which the parser takes for a function, AND. `None` when it is
-/// neither, or the array is not written out.
-fn like_each(value: &Expr, pattern: &Expr, any: bool, like: impl Fn(Box<Expr>, Box<Expr>) -> Expr) -> Option<Expr> {
-    let patterns = match pattern {
-        Expr::Nested(inner) if any => return like_each(value, inner, any, like),
-        Expr::Array(array) if any => array.elem.clone(),
-        Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) if !any => {
-            let all = name.0.last().and_then(|p| p.as_ident()).is_some_and(|name| fold(name) == "all");
-            match list.args.as_slice() {
-                [FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Array(array)))] if all => array.elem.clone(),
-                _ => return None,
-            }
+/// Whether an operator is `=`, `<` or one of their kind.
+pub(crate) fn is_comparison(op: &BinaryOperator) -> bool {
+    use BinaryOperator as Op;
+    matches!(op, Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq)
+}
+
+/// `x LIKE ANY (ARRAY[a, b])` is `x LIKE a OR x LIKE b`, and with ALL, which the parser takes for a function, AND. Patterns that are not
+/// written out are met by the operator `op`. `None` when it is neither ANY nor ALL.
+fn like_each(value: &Expr, pattern: &Expr, any: bool, op: BinaryOperator, like: impl Fn(Box<Expr>, Box<Expr>) -> Expr) -> Option<Expr> {
+    let (patterns, any) = match pattern {
+        Expr::Nested(inner) if any => return like_each(value, inner, any, op, like),
+        patterns if any => (patterns, true),
+        Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) => {
+            let ([name], [FunctionArg::Unnamed(FunctionArgExpr::Expr(patterns))]) = (name.0.as_slice(), list.args.as_slice()) else {
+                return None;
+            };
+            let name = name.as_ident().map(fold).filter(|name| name == "all" || name == "some")?;
+            (patterns, name == "some")
         }
         _ => return None,
     };
-    let alternatives = patterns.into_iter().map(|pattern| like(Box::new(value.clone()), Box::new(pattern)));
-    Some(all_of(alternatives.collect::<Vec<_>>().into_iter(), if any { BinaryOperator::Or } else { BinaryOperator::And }))
+    Some(match patterns {
+        Expr::Array(array) if !array.elem.is_empty() => {
+            let alternatives = array.elem.iter().map(|pattern| like(Box::new(value.clone()), Box::new(pattern.clone())));
+            all_of(alternatives, if any { BinaryOperator::Or } else { BinaryOperator::And })
+        }
+        Expr::Subquery(rows) => quantified(value.clone(), &op, array_of_rows(rows.as_ref().clone()), any),
+        patterns => quantified(value.clone(), &op, patterns.clone(), any),
+    })
 }
 
 /// Gives integer literals among the arguments of a function of ours their type, and named arguments their places.

@@ -1,10 +1,16 @@
 //! What DISTINCT ON, GROUP BY and ORDER BY name, in forms that the planner knows.
 
-use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr};
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByExpr, OrderByKind, Query, Select, SelectItem, SetExpr};
+use quire_syntax::visit_expressions;
 
 use crate::SqlError;
+use crate::syntax::ambiguous_names::is_same;
+use crate::syntax::ast::{call, number};
 use crate::syntax::casts::integer_literal;
 use crate::syntax::column_names::{is_column, item_name, marked};
+use crate::syntax::expressions::{binary, both, nested, taken};
 use crate::syntax::identifiers::fold;
 
 /// The item that a position means, as ORDER BY counts them.
@@ -50,6 +56,47 @@ pub(crate) fn name_sorted_items(query: &mut Query) {
     }
 }
 
+/// `DISTINCT ON (a, b) … ORDER BY b`: ORDER BY may begin with the keys in any order, and end before all are named. The planner wants
+/// both to begin alike.
+pub(crate) fn in_sorted_order(query: &mut Query) {
+    let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(order), .. })) = (query.body.as_mut(), &mut query.order_by)
+    else {
+        return;
+    };
+    let Select { distinct: Some(ast::Distinct::On(keys)), projection: items, .. } = select.as_mut() else { return };
+    let are_one = |one: &Expr, other: &Expr| is_same(meant(one, items), meant(other, items));
+    let mut once: Vec<OrderByExpr> = vec![];
+    for sorted in order.drain(..) {
+        if !once.iter().any(|earlier| are_one(&earlier.expr, &sorted.expr)) {
+            once.push(sorted);
+        }
+    }
+    *order = once;
+    let mut open = std::mem::take(keys);
+    for sorted in order.iter() {
+        let Some(at) = open.iter().position(|key| are_one(key, &sorted.expr)) else { break };
+        keys.push(open.remove(at));
+        open.retain(|key| !are_one(key, &sorted.expr));
+    }
+    if keys.len() == order.len() {
+        order.extend(open.iter().cloned().map(|expr| OrderByExpr { expr, options: Default::default(), with_fill: None }));
+    }
+    keys.extend(open);
+}
+
+/// What a key stands for, if it is the position or the name of an item.
+pub(crate) fn meant<'a>(key: &'a Expr, items: &'a [SelectItem]) -> &'a Expr {
+    let is_named = |item: &&SelectItem| matches!((item, key), (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) if fold(alias) == fold(name));
+    let item = match integer_literal(key).map(|position| at(position, items)) {
+        Some(At::Item(item)) => Some(item),
+        _ => items.iter().find(is_named),
+    };
+    match item {
+        Some(SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) => expr,
+        _ => key,
+    }
+}
+
 /// `DISTINCT ON (1)` means the first item. What is there twice, by whatever name, the planner would look for twice.
 pub(crate) fn of_distinct(select: &mut Select) {
     let Some(ast::Distinct::On(keys)) = &mut select.distinct else { return };
@@ -60,17 +107,9 @@ pub(crate) fn of_distinct(select: &mut Select) {
             _ => {}
         }
     }
-    let meant = |key: &Expr| {
-        let Expr::Identifier(name) = key else { return key.clone() };
-        let named = select.projection.iter().find_map(|item| match item {
-            SelectItem::ExprWithAlias { expr, alias } if alias.value == name.value => Some(expr.clone()),
-            _ => None,
-        });
-        named.unwrap_or_else(|| key.clone())
-    };
     let mut once: Vec<Expr> = vec![];
     keys.retain(|key| {
-        let key = meant(key);
+        let key = meant(key, &select.projection).clone();
         let is_new = !once.contains(&key);
         once.push(key);
         is_new
@@ -86,6 +125,17 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
         rolled_up_once(key);
     }
     without_empty(keys);
+    // Without keys the planner makes a group only for an aggregate.
+    let is_subquery = |expr: &Expr| match expr {
+        Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    if keys.is_empty()
+        && let Some(having) = select.having.as_mut().filter(|having| visit_expressions(&**having, is_subquery).is_break())
+    {
+        let counted = binary(call("count", vec![number(1)]), ast::BinaryOperator::GtEq, number(0));
+        *having = both(nested(taken(having)), counted);
+    }
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 use quire_functions::functions::CAST;
 
 use crate::syntax::ast::call;
+use crate::syntax::column_names::name_apart;
 use crate::syntax::expressions::{case, null, taken};
 use crate::syntax::mentioned_columns::names_column;
 use crate::syntax::{function_forms, queries};
@@ -34,7 +35,8 @@ pub(super) fn rows_among(condition: &mut Expr) {
 }
 
 /// Rows as a relation, and whether one of them is equal to these items.
-fn compared_rows(items: Vec<Expr>, rows: Box<Query>) -> (TableWithJoins, Expr) {
+fn compared_rows(items: Vec<Expr>, mut rows: Box<Query>) -> (TableWithJoins, Expr) {
+    name_apart(&mut rows.body);
     let names: Vec<Ident> = (0..items.len()).map(|i| Ident::with_quote('"', format!("{ROWS}{i}"))).collect();
     let pairs = items.into_iter().zip(names.iter().cloned()).map(|(item, name)| Expr::BinaryOp {
         left: Box::new(Expr::Nested(Box::new(item))),

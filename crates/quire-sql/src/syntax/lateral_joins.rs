@@ -1,18 +1,20 @@
-//! `FROM t, unnest(t.a) x JOIN u ON …`: the planner lets a lateral relation read only the left side of its own join. So one that begins a
-//! join is joined with all that stands before it, which gives the same rows unless a RIGHT or FULL JOIN follows.
+//! `FROM t, unnest(t.a) x JOIN u ON …`: the planner lets a lateral relation read only the left side of its own join. So a join with one that
+//! may read more is joined with all that stands before it, which gives the same rows unless it is a RIGHT or FULL JOIN.
 
 use datafusion::sql::sqlparser::ast::{Join, JoinConstraint, JoinOperator, Select, TableFactor, TableWithJoins};
 
 use crate::syntax::ast::constraint;
+use crate::syntax::outer_columns;
 use crate::syntax::set_returning::is_constant_value;
 
 pub(crate) fn with_those_before(select: &mut Select) {
-    let Some(last) = select.from.iter().rposition(begins_with_lateral).filter(|at| *at > 0) else { return };
+    let reads_back: Vec<bool> = select.from.iter().enumerate().map(|(at, item)| at > 0 && may_read(item, &select.from[..at])).collect();
+    let Some(last) = reads_back.iter().rposition(|reads| *reads) else { return };
     let mut items = select.from.drain(..=last).collect::<Vec<_>>().into_iter();
     let Some(mut all) = items.next() else { return };
-    for item in items {
+    for (item, reads_back) in items.zip(reads_back.into_iter().skip(1)) {
         let cross = |relation| Join { relation, global: false, join_operator: JoinOperator::CrossJoin(JoinConstraint::None) };
-        if item.joins.is_empty() || begins_with_lateral(&item) {
+        if item.joins.is_empty() || reads_back {
             all.joins.push(cross(item.relation));
             all.joins.extend(item.joins);
         } else {
@@ -22,16 +24,17 @@ pub(crate) fn with_those_before(select: &mut Select) {
     select.from.insert(0, all);
 }
 
-fn begins_with_lateral(item: &TableWithJoins) -> bool {
-    let is_lateral = match &item.relation {
+fn may_read(item: &TableWithJoins, before: &[TableWithJoins]) -> bool {
+    let is_lateral = |relation: &TableFactor| match relation {
         TableFactor::Derived { lateral, .. } => *lateral,
         TableFactor::UNNEST { array_exprs, .. } => !array_exprs.iter().all(is_constant_value),
         _ => false,
     };
+    let reads_them = |join: &Join| is_lateral(&join.relation) && outer_columns::names_any(&join.relation, before);
     let keeps_its_meaning = |join: &Join| {
         use JoinOperator::{CrossJoin, Inner, Left, LeftOuter};
         matches!(join.join_operator, JoinOperator::Join(_) | Inner(_) | Left(_) | LeftOuter(_) | CrossJoin(_))
             && matches!(constraint(&join.join_operator), Some(JoinConstraint::On(_) | JoinConstraint::None))
     };
-    is_lateral && !item.joins.is_empty() && item.joins.iter().all(keeps_its_meaning)
+    (is_lateral(&item.relation) || item.joins.iter().any(reads_them)) && !item.joins.is_empty() && item.joins.iter().all(keeps_its_meaning)
 }

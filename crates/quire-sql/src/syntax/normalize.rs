@@ -7,8 +7,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, CastKind, DataType, DateTimeField, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr,
     Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Query, Select, SelectItem, SetExpr,
-    TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec,
-    WindowType,
+    TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
@@ -44,7 +43,7 @@ const SHIFTING: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_va
 ///
 /// `typed_values` is off for the rows of an INSERT, whose types are the table's.
 pub(crate) fn rewrite(tree: &mut impl VisitMut, typed_values: bool) -> Result<(), SqlError> {
-    let mut rewriter = Rewriter { typed_values, relations: vec![], needs_operators: false, calls_users: false };
+    let mut rewriter = Rewriter { typed_values, relations: vec![], within: 0, needs_operators: false, calls_users: false };
     if let ControlFlow::Break(error) = tree.visit(&mut rewriter) {
         return Err(error);
     }
@@ -61,6 +60,8 @@ struct Rewriter {
     typed_values: bool,
     /// What the relations of the selects under way are called, innermost last.
     relations: Vec<Vec<outer_columns::Called>>,
+    /// How many expressions and relations with LATERAL are under way: a query within one may read columns outside it.
+    within: usize,
     /// Whether there is what only `operators` can plan.
     needs_operators: bool,
     /// Whether there is a call of a function that a user defined.
@@ -72,12 +73,19 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         with_ties(query);
+        if self.within > 0 {
+            column_names::name_outer(query);
+        }
         outer_columns::name_in_order(query);
+        grouping::in_sorted_order(query);
         grouping::name_sorted_items(query);
         // Before their expressions change.
         subquery_keys::name_apart(query);
         names_beside_rows::tell_apart(query);
-        query.with.iter_mut().flat_map(|with| &mut with.cte_tables).for_each(|cte| name_derived(&mut cte.query));
+        for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+            name_derived(&mut cte.query);
+            column_names::complete_aliases(&mut cte.alias, &cte.query);
+        }
         query.with.iter_mut().for_each(recursive_cte::separate);
         match whole_limits(query).and_then(|()| named_windows::complete(query)).and_then(|()| self.body(&mut query.body)) {
             Ok(()) => ControlFlow::Continue(()),
@@ -102,7 +110,18 @@ impl VisitorMut for Rewriter {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<SqlError> {
+        self.within += usize::from(matches!(factor, TableFactor::Derived { lateral: true, .. }));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<SqlError> {
+        self.within -= usize::from(matches!(factor, TableFactor::Derived { lateral: true, .. }));
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
+        self.within += 1;
         session_calls::rewrite(expr);
         array_forms::type_nulls(expr);
         user_calls::gather(expr);
@@ -122,6 +141,7 @@ impl VisitorMut for Rewriter {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
+        self.within -= 1;
         outer_columns::name(expr, &self.relations);
         operator_forms::match_own_patterns(expr);
         self.calls_users |= matches!(&*expr, Expr::Function(call) if user_calls::called(&call.name).is_some());
@@ -148,6 +168,7 @@ impl Rewriter {
             }
             SetExpr::SetOperation { left, right, .. } => {
                 name_apart(right);
+                column_names::name_computed(right);
                 self.body(left)?;
                 self.body(right)
             }
@@ -218,19 +239,9 @@ fn relation(factor: &mut TableFactor) -> Result<(), SqlError> {
         relation(&mut table_with_joins.relation)?;
         return table_with_joins.joins.iter_mut().try_for_each(|join| relation(&mut join.relation));
     }
-    if let TableFactor::Derived { subquery, lateral, alias, .. } = factor {
-        if *lateral {
-            column_names::name_outer(subquery);
-        }
+    if let TableFactor::Derived { subquery, alias, .. } = factor {
         name_derived(subquery);
-        if let Some(TableAlias { columns, .. }) = alias
-            && !columns.is_empty()
-            && let Some(names) = column_names::derived_names(&subquery.body)
-        {
-            // Columns that the alias list does not reach keep their names.
-            let missing = names.into_iter().skip(columns.len()).map(|name| Ident::with_quote('"', name));
-            columns.extend(missing.map(|name| TableAliasColumnDef { name, data_type: None }).collect::<Vec<_>>());
-        }
+        alias.iter_mut().for_each(|alias| column_names::complete_aliases(alias, subquery));
     }
     function_forms::check_factor(factor)?;
     set_returning::in_from(factor)
@@ -448,7 +459,7 @@ fn expression(expr: &mut Expr) -> Result<(), SqlError> {
         }
         Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
             if let Expr::Subquery(query) = right.as_mut()
-                && !name_item(query)
+                && (!function_forms::is_comparison(compare_op) || !name_item(query))
             {
                 let rows = operator_forms::array_of_rows(*queries::take(query));
                 let (value, op) = (taken(left), compare_op.clone());
@@ -510,6 +521,8 @@ fn check_literal(inner: &Expr, ty: SqlType) -> Result<(), SqlError> {
     }
     match crate::values::parse_text(ty, text, &Home::unknown()).map_err(SqlError::from) {
         Err(error) if matches!(error.code, "22P02" | "22007") => Err(error.at_span(value.span)),
+        // In what order other dates have their fields is for the session to say.
+        Err(error) if error.code == "22008" && text.bytes().take_while(u8::is_ascii_digit).count() == 4 => Err(error.at_span(value.span)),
         _ => Ok(()),
     }
 }

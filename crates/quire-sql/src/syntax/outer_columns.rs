@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Ident, OrderBy, OrderByKind, Query, Select, SetExpr, TableAlias, TableFactor, TableWithJoins, Visitor,
 };
-use quire_syntax::Visit;
+use quire_syntax::{Visit, visit_expressions};
 
 use crate::syntax::expressions::{case, null, taken};
 use crate::syntax::function_forms::all_of;
@@ -29,6 +29,18 @@ pub(crate) fn relations(select: &Select) -> Vec<Called> {
     let mut names = vec![];
     select.from.iter().for_each(|table| gather(table, &mut names));
     names
+}
+
+/// Whether a relation has columns that are written with the name of one of these.
+pub(crate) fn names_any(within: &TableFactor, tables: &[TableWithJoins]) -> bool {
+    let mut names = vec![];
+    tables.iter().for_each(|table| gather(table, &mut names));
+    let is_theirs = |parts: &[Ident]| matches!(parts, [.., relation, _] if names.iter().any(|called| called.name == fold(relation)));
+    let found = visit_expressions(within, |expr| match expr {
+        Expr::CompoundIdentifier(parts) if is_theirs(parts) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 fn gather(table: &TableWithJoins, names: &mut Vec<Called>) {

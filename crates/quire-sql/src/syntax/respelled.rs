@@ -115,6 +115,12 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             Keyword::TOP if matches!(keyword(tokens.get(i.wrapping_sub(1))), Keyword::SELECT | Keyword::DISTINCT | Keyword::ALL) => {
                 tokens[i].token = Token::make_word("top", Some('"'));
             }
+            // GROUP BY cube: a column, too.
+            Keyword::CUBE | Keyword::ROLLUP
+                if !is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i.wrapping_sub(1))) == Keyword::BY =>
+            {
+                tokens[i].token = Token::make_word(&tokens[i].token.to_string().to_lowercase(), Some('"'));
+            }
             // EXISTS (SELECT): of no columns at all.
             Keyword::SELECT
                 if i > 1
@@ -268,6 +274,12 @@ fn is_value(before: &[TokenWithSpan]) -> bool {
                     | Token::Div
                     | Token::Mod
                     | Token::StringConcat
+                    | Token::Pipe
+                    | Token::Ampersand
+                    | Token::Caret
+                    | Token::Sharp
+                    | Token::ShiftLeft
+                    | Token::ShiftRight
             )
         )
     };

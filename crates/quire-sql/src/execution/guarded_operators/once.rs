@@ -1,0 +1,63 @@
+//! The side that a nested loop keeps is read once. When it does not fit in memory DataFusion 55.2 asks for it again, which scans and exchanges
+//! cannot give: so that is the error of a statement without memory.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::joins::NestedLoopJoinExec;
+use datafusion::physical_plan::{
+    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
+};
+
+/// What runs for an operator: of a nested loop one that asks once, of any other the operator itself.
+pub(super) fn asking_once(operator: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    let Some(join) = operator.downcast_ref::<NestedLoopJoinExec>() else { return Ok(operator) };
+    let sides: Vec<Arc<dyn ExecutionPlan>> = vec![Arc::new(OnceExec::new(join.left().clone())), join.right().clone()];
+    operator.replace_children(sides, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))
+}
+
+#[derive(Debug)]
+struct OnceExec {
+    input: Arc<dyn ExecutionPlan>,
+    was_asked: AtomicBool,
+}
+
+impl OnceExec {
+    fn new(input: Arc<dyn ExecutionPlan>) -> OnceExec {
+        OnceExec { input, was_asked: AtomicBool::new(false) }
+    }
+
+    fn over(&self, input: Arc<dyn ExecutionPlan>) -> Result<OnceExec> {
+        Ok(OnceExec::new(input))
+    }
+}
+
+impl DisplayAs for OnceExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.input.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for OnceExec {
+    quire_optimizer::has_one_input!("OnceExec");
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if self.was_asked.swap(true, Ordering::Relaxed) {
+            return Err(DataFusionError::ResourcesExhausted("a join keeps rows in memory that do not fit".into()));
+        }
+        self.input.execute(partition, context)
+    }
+}

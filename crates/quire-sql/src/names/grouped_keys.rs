@@ -1,0 +1,90 @@
+//! `GROUP BY t.id` lets a query show all columns of `t`. The planner forgets a primary key in a FULL JOIN, or behind two outer joins; there
+//! the columns that it determines are written into GROUP BY.
+
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, JoinOperator, Query, Select, SetExpr, Statement, TableFactor, VisitorMut};
+use quire_syntax::{VisitMut, visit_expressions};
+
+use crate::names::resolver::Resolver;
+use crate::names::whole_rows::name_of;
+use crate::syntax::column_names::{may_be_one, parts};
+use crate::syntax::expressions::{column_of, quoted};
+use crate::syntax::grouping::meant;
+
+/// Does so in all queries of a statement whose relations have their schemas.
+pub(super) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>) {
+    let _: ControlFlow<()> = statement.visit(&mut Grouped(resolver));
+}
+
+struct Grouped<'a>(&'a Resolver<'a>);
+
+impl VisitorMut for Grouped<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if matches!(query.body.as_ref(), SetExpr::Select(select) if loses_keys(select)) {
+            let named = columns_named(query);
+            if let SetExpr::Select(select) = query.body.as_mut() {
+                self.complete(select, &named);
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Those of set operations.
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        if loses_keys(select) {
+            let named = columns_named(&*select);
+            self.complete(select, &named);
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn loses_keys(select: &Select) -> bool {
+    let weight = |join: &JoinOperator| match join {
+        JoinOperator::FullOuter(_) => 2,
+        JoinOperator::Right(_) | JoinOperator::RightOuter(_) => 1,
+        _ => 0,
+    };
+    let is_grouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if !keys.is_empty());
+    is_grouped
+        && select.from.iter().any(|table| table.joins.len() + table.joins.iter().map(|join| weight(&join.join_operator)).sum::<usize>() > 2)
+}
+
+fn columns_named(within: &impl quire_syntax::Visit) -> HashSet<Vec<String>> {
+    let mut named = HashSet::new();
+    let _: ControlFlow<()> = visit_expressions(within, |expr| {
+        named.extend(Some(parts(expr)).filter(|parts| !parts.is_empty()));
+        ControlFlow::Continue(())
+    });
+    named
+}
+
+impl Grouped<'_> {
+    fn complete(&self, select: &mut Select, named: &HashSet<Vec<String>>) {
+        let Select { group_by: GroupByExpr::Expressions(keys, _), from, projection, .. } = select else { return };
+        let grouped: Vec<Vec<String>> = keys.iter().map(|key| parts(meant(key, projection))).filter(|parts| !parts.is_empty()).collect();
+        if keys.iter().any(|key| matches!(key, Expr::GroupingSets(_) | Expr::Rollup(_) | Expr::Cube(_))) {
+            return;
+        }
+        for factor in from.iter().flat_map(|table| std::iter::once(&table.relation).chain(table.joins.iter().map(|join| &join.relation))) {
+            let TableFactor::Table { name, alias, args: None, .. } = factor else { continue };
+            let is_renamed = alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
+            let (Ok(Some(table)), Some(relation), false) = (self.0.find_table(name), name_of(factor), is_renamed || name.0.len() == 1)
+            else {
+                continue;
+            };
+            let full = |column: &String| [relation.clone(), column.clone()];
+            let is_grouped = |column: &String| grouped.iter().any(|key| may_be_one(key, &full(column)));
+            let has_key = |key: &[_]| key.iter().all(|id| table.column(*id).is_some_and(|column| is_grouped(&column.name)));
+            if table.primary_key().is_some_and(has_key) {
+                let columns = table.columns.iter().map(|column| &column.name);
+                let others = columns.filter(|column| !is_grouped(column) && named.iter().any(|name| may_be_one(name, &full(column))));
+                keys.extend(others.map(|column| column_of(&quoted(&relation), column)));
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Where the blanks at the end of a `char(n)` count otherwise than those of a text.
+//!
+//! Its values are kept without them. So what it is compared with loses its own, unless that is a `text`, and patterns get to see them again.
+//! `=` with a constant is in `pg_operators`.
+
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::functions::string;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
+use quire_functions::functions::with_blanks;
+use quire_optimizer::{contains_node, has_expression};
+use quire_types::SqlType;
+
+use crate::planner::citext::cast_type;
+use crate::planner::node_expressions::{compared, rewritten};
+use crate::planner::operands::operand_field;
+
+/// Functions that take a value as it is shown.
+const OF_OUTPUTS: [&str; 3] = ["concat", "concat_ws", "format"];
+
+/// The plan as it was written, with such blanks.
+pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let has_one = |node: &LogicalPlan| {
+        let is_padded = |ty: Option<SqlType>| matches!(ty, Some(SqlType::Char(_)));
+        let is_column = node.schema().fields().iter().any(|field| is_padded(SqlType::of_field(field)));
+        Ok(is_column || has_expression(node, |expr| is_padded(cast_type(expr)))?)
+    };
+    if !contains_node(&plan, has_one)? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_with_subqueries(|node| {
+        let schema = merge_schema(&node.inputs());
+        rewritten(node, |expr, _| Ok(changed(expr, &schema)))
+    })?;
+    Ok(changed.data)
+}
+
+/// Likewise an expression by itself, over these columns.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(expr.transform_up(|expr| Ok(changed(expr, schema)))?.data)
+}
+
+/// Of columns and casts: nothing else says that it gives a `char(n)`.
+fn type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
+    match expr {
+        Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_) => {
+            SqlType::of_field(&*operand_field(expr, schema).ok()?)
+        }
+        other => cast_type(other),
+    }
+}
+
+fn changed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    let is_changed = match &mut expr {
+        Expr::Like(like) => !is_blind(&like.pattern) && pad(&mut like.expr, schema),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
+            Operator::RegexMatch | Operator::RegexIMatch | Operator::RegexNotMatch | Operator::RegexNotIMatch => pad(left, schema),
+            Operator::Eq | Operator::NotEq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => {
+                trim(vec![left, right], schema)
+            }
+            _ => trim(compared(&mut expr), schema),
+        },
+        Expr::ScalarFunction(call) if OF_OUTPUTS.contains(&call.func.name()) => {
+            let values = call.args.iter_mut().skip(usize::from(call.func.name() != "concat"));
+            values.map(|value| usize::from(pad(value, schema))).sum::<usize>() > 0
+        }
+        other => trim(compared(other), schema),
+    };
+    Transformed::new_transformed(expr, is_changed)
+}
+
+/// Whether a pattern cannot tell if there are blanks at the end: scans know what to do with `c LIKE 'a%'`.
+fn is_blind(pattern: &Expr) -> bool {
+    let Expr::Literal(pattern, _) = pattern else { return false };
+    let start = pattern.try_as_str().flatten().and_then(|pattern| pattern.strip_suffix('%'));
+    start.is_some_and(|start| !start.trim_end_matches('%').ends_with([' ', '_', '\\']))
+}
+
+fn pad(value: &mut Expr, schema: &DFSchema) -> bool {
+    let Some(SqlType::Char(length)) = type_of(value, schema) else { return false };
+    *value = with_blanks(std::mem::take(value), length);
+    true
+}
+
+/// Takes the blanks off constants and `varchar` that are compared with a `char(n)`.
+fn trim(operands: Vec<&mut Expr>, schema: &DFSchema) -> bool {
+    let types: Vec<Option<SqlType>> = operands.iter().map(|operand| type_of(operand, schema)).collect();
+    if !types.iter().any(|ty| matches!(ty, Some(SqlType::Char(_)))) || types.contains(&Some(SqlType::Text)) {
+        return false;
+    }
+    let mut is_changed = false;
+    for (operand, ty) in operands.into_iter().zip(types) {
+        *operand = match (&*operand, ty) {
+            (Expr::Literal(ScalarValue::Utf8(Some(text)), None), _) if text.ends_with(' ') => lit(text.trim_end_matches(' ')),
+            (_, Some(SqlType::Varchar(_))) => string::rtrim().call(vec![std::mem::take(operand)]),
+            _ => continue,
+        };
+        is_changed = true;
+    }
+    is_changed
+}
