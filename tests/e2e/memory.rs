@@ -53,7 +53,7 @@ async fn a_nested_loop_that_does_not_fit_fails() -> Result<()> {
     let client = filled(&quire, 1_000_000).await?;
     let join = "SELECT count(*) FROM pairs a JOIN pairs b ON a.id + a.n + a.m < b.id - b.n * 1000000 - b.m";
     // What exchanges rows between partitions panics when it is asked again.
-    let of_groups = "WITH g AS (SELECT id % 900000 AS k, max(n) AS n, min(m) AS m FROM pairs GROUP BY 1) \
+    let of_groups = "WITH g AS (SELECT n % 900000 AS k, max(n) AS n, min(m) AS m FROM pairs GROUP BY 1) \
         SELECT count(*) FROM (SELECT k + 1 AS k, n, m FROM g) a JOIN pairs b ON a.k + a.n + a.m < b.id - b.n * 1000000 - b.m";
     for join in [join, of_groups] {
         let error = client.query_one(join, &[]).await.err().context("16 MiB are enough")?;

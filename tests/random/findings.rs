@@ -61,7 +61,11 @@ impl Findings {
             *self.found.entry(known_cause).or_default() += 1;
             return Ok(());
         }
-        let (small, small_tables, judgement) = reduce(servers, tables, &case, judgement).await?;
+        // Each step would take the whole time that a statement has.
+        let (small, small_tables, judgement) = match difference.kind {
+            Kind::Late => (case, tables.to_vec(), judgement),
+            _ => reduce(servers, tables, &case, judgement).await?,
+        };
         servers.load(tables).await?;
         let cause = if difference.kind == Kind::WrongRows { shape(&small.sql()) } else { difference.cause };
         let count = self.found.entry((difference.kind, cause)).or_default();

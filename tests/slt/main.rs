@@ -121,6 +121,7 @@ files! {
     psql_commands,
     renamed_columns,
     returning,
+    result_names,
     returning_and_catalogs,
     roles,
     row_security,

@@ -293,7 +293,7 @@ pub struct ViewRead {
     pub schema: String,
     /// The name in the text.
     pub name: String,
-    /// A table's columns when the view was made, with the names that the text knows; of a view none.
+    /// A table's columns when the view was made, with the names that the text knows; of a view none until it gets more.
     pub columns: Vec<(ColumnId, String)>,
 }
 

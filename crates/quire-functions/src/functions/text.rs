@@ -308,11 +308,9 @@ fn formatted(template: &str, values: &[Option<&str>], room: &Room) -> std::resul
             let at = match number(&mut chars)? {
                 Some(value) if chars.next_if_eq(&'$').is_some() => (value as usize).saturating_sub(1),
                 Some(_) => return Err(unterminated()),
-                None => {
-                    next += 1;
-                    next - 1
-                }
+                None => next,
             };
+            next = at + 1;
             let given = argument(values, at)?.unwrap_or("0");
             let given: i32 = match values::numeric::parse_int(given.as_bytes()) {
                 Ok(Some(width)) if i32::try_from(width).is_ok_and(|w| w != i32::MIN) => width as i32,

@@ -5,12 +5,14 @@
 //! written since. Only a change of type that changes values, and a default that is not one value, write the rows again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, TableConstraint,
 };
 use quire_types::{
-    CatalogChange, ColumnId, ConstraintKind, Generated, Rights, RightsTarget, SchemaId, TableDef, TableId, TriggerEnabled, ViewDef,
+    CatalogChange, ColumnId, ConstraintKind, Generated, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
+    TriggerDef, TriggerEnabled, ViewDef,
 };
 
 use crate::SqlError;
@@ -229,7 +231,25 @@ impl StatementContext {
                 if matches!(found.generated, Some(Generated::Stored(_))) {
                     return Err(SqlError::unsupported("ALTER TYPE of a generated column"));
                 }
-                alteration.set_type(column, &data_type, using)
+                alteration.set_type(column, &data_type, using)?;
+                // PostgreSQL refuses for any trigger that names the column.
+                let would_fail = |trigger: &&Arc<TriggerDef>| {
+                    trigger
+                        .condition
+                        .as_ref()
+                        .is_some_and(|sql| self.check_trigger_condition(sql, alteration.def(), trigger.events).is_err())
+                };
+                if let Some(trigger) = triggers::using(&alteration.old, &found, transaction.catalog()).iter().find(would_fail) {
+                    let used = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, alteration.old.name, found.name);
+                    return Err(SqlError::new("0A000", "cannot alter type of a column used in a trigger definition").with_detail(used));
+                }
+                let Some(Generated::Identity { sequence, .. }) = found.generated else { return Ok(()) };
+                match alteration.column(column)?.ty {
+                    ty @ (SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
+                        self.alter_identity(sequence, &SequenceOptions::of_type(ty), transaction)
+                    }
+                    _ => Err(SqlError::new("22023", "identity column type must be smallint, integer, or bigint")),
+                }
             }
             AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
                 let found = alteration.column(column)?.clone();
@@ -315,10 +335,16 @@ impl StatementContext {
         lines.extend(
             policies.iter().map(|policy| format!("{} depends on {what}", policies::described(transaction.catalog(), &path, policy))),
         );
+        let triggers = triggers::using(&alteration.old, &column, transaction.catalog());
+        lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
         if !cascade && !lines.is_empty() {
             return Err(depended_on(&what, &lines));
         }
         let mut dropped = drop_foreign_keys(&keys, transaction)?;
+        for trigger in triggers {
+            dropped.push(format!("trigger {} on table {table}", trigger.name));
+            transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
+        }
         let (own, others): (Vec<PolicyOf>, Vec<PolicyOf>) = policies.into_iter().partition(|(of, _)| *of == alteration.old.id);
         dropped.extend(own.iter().map(|policy| policies::described(transaction.catalog(), &path, policy)));
         alteration.builder.def.row_security.policies.retain(|policy| !own.iter().any(|(_, name)| *name == policy.name));

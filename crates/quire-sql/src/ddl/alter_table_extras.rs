@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, TableDef};
 
 use crate::SqlError;
+use crate::ddl::alter_table::check_free;
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::table_builder::deferrable;
 use crate::dml::response::Response;
@@ -97,6 +98,12 @@ impl StatementContext {
             }
             FurtherAction::AlterIdentity { column, always, options } => {
                 self.set_identity(alteration, column, *always, options, transaction)
+            }
+            FurtherAction::NameIdentity { column, name } => {
+                let (column, name) = (alteration.column(column)?.id, fold(name));
+                check_free(transaction, alteration.def().schema, &name)?;
+                alteration.builder.name_sequence(column, name);
+                Ok(())
             }
             FurtherAction::DropIdentity { column, if_exists } => {
                 let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Identity { .. }));

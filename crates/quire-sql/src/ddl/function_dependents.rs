@@ -6,11 +6,13 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
     CatalogChange, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, Generated, KeyPart, TableDef, TableId, TriggerChange,
+    TypeKind,
 };
 
 use crate::SqlError;
 use crate::ddl::alter_table::depended_on;
 use crate::ddl::altered_definition::Alteration;
+use crate::ddl::policies::{self, PolicyOf};
 use crate::names::dependencies::described;
 use crate::names::function_calls::calls;
 use crate::names::functions::signature;
@@ -25,6 +27,11 @@ fn column_calls(column: &ColumnDef, id: FunctionId) -> bool {
         _ => None,
     };
     column.default.as_deref().into_iter().chain(generated).any(|sql| calls(sql, id))
+}
+
+fn domain_calls(kind: &TypeKind, id: FunctionId) -> bool {
+    let TypeKind::Domain(domain) = kind else { return false };
+    domain.default.iter().chain(domain.checks.iter().map(|(_, sql)| sql)).any(|sql| calls(sql, id))
 }
 
 fn constraint_calls(kind: &ConstraintKind, id: FunctionId) -> bool {
@@ -71,10 +78,23 @@ impl StatementContext {
         }
         let views: Vec<_> = catalog.views.values().filter(|view| calls(&view.sql, id)).cloned().collect();
         users.extend(views.iter().map(|view| described(&catalog, &path, view.id)));
-        let triggers: Vec<_> = catalog.triggers.values().filter(|trigger| trigger.function == id).cloned().collect();
+        let triggers: Vec<_> = catalog
+            .triggers
+            .values()
+            .filter(|trigger| trigger.function == id || trigger.condition.as_ref().is_some_and(|sql| calls(sql, id)))
+            .cloned()
+            .collect();
         let of_trigger =
             |trigger: &Arc<quire_types::TriggerDef>| format!("trigger {} on {}", trigger.name, described(&catalog, &path, trigger.table));
         users.extend(triggers.iter().map(of_trigger));
+        let of_table = |table: &Arc<TableDef>| {
+            let calling = table.row_security.policies.iter().filter(|policy| policy.exprs().any(|expr| calls(&expr.sql, id)));
+            calling.map(|policy| (table.id, policy.name.clone())).collect::<Vec<PolicyOf>>()
+        };
+        let policies: Vec<PolicyOf> = catalog.tables.values().flat_map(of_table).collect();
+        users.extend(policies.iter().map(|policy| policies::described(&catalog, &path, policy)));
+        let domains: Vec<_> = catalog.types.0.values().filter(|ty| domain_calls(&ty.kind, id)).collect();
+        users.extend(domains.iter().map(|domain| format!("type {}", domain.name)));
         let needs_it = |other: &&Arc<FunctionDef>| {
             let in_body = matches!(&other.body, FunctionBody::Parsed { sql, .. } if calls(sql, id));
             other.id != id && !going.contains(&other.id) && (in_body || other.calls().any(|called| called == id))
@@ -85,6 +105,12 @@ impl StatementContext {
             let lines: Vec<String> = users.iter().map(|user| format!("{user} depends on {what}")).collect();
             return Err(depended_on(&what, &lines));
         }
+        if let Some(domain) = domains.first() {
+            return Err(
+                SqlError::unsupported("CASCADE to a domain's CHECK or DEFAULT").with_hint(format!("Alter domain {} first.", domain.name))
+            );
+        }
+        transaction.drop_policies("DROP FUNCTION", &path, &policies)?;
         for trigger in triggers {
             transaction.change("DROP FUNCTION", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
         }

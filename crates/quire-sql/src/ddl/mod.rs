@@ -14,6 +14,7 @@ pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod domains;
 pub(crate) mod drops;
+mod enum_labels;
 pub(crate) mod extensions;
 mod function_dependents;
 pub(crate) mod functions;

@@ -177,6 +177,9 @@ impl StatementContext {
         }
         if let Some(old) = &existing {
             check_replacement(old, &columns)?;
+            if columns.len() > old.columns.len() {
+                views::note_columns(old, transaction)?;
+            }
         }
         let sql = query_with_names(&statement, &columns);
         let id = existing.map_or_else(|| TableId(oids::new_oid()), |v| v.id);
@@ -243,9 +246,12 @@ impl StatementContext {
         let mut cascaded = vec![];
         let mut at = 0;
         while let Some(table) = tables.get(at).cloned() {
+            // Who refers to a partitioned table refers to each of its partitions.
+            let above = transaction.catalog().ancestors(&table).into_iter().filter(|_| table.is_partition());
+            let referenced: Vec<TableId> = above.map(|above| above.id).chain([table.id]).collect();
             let references_it = |other: &TableDef| {
                 let points_here =
-                    |c: &ConstraintKind| matches!(c, ConstraintKind::ForeignKey { references, .. } if *references == table.id);
+                    |c: &ConstraintKind| matches!(c, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
                 other.constraints.iter().any(|c| points_here(&c.kind))
             };
             let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|other| references_it(other)).cloned().collect();

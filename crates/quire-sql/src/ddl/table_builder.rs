@@ -223,6 +223,13 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
+    /// Calls the sequence that a column has just got by a name of the user's choice.
+    pub(crate) fn name_sequence(&mut self, column: ColumnId, name: String) {
+        if let Some(sequence) = self.sequences.iter_mut().find(|sequence| sequence.owner.is_some_and(|(_, owner)| owner == column)) {
+            sequence.name = name;
+        }
+    }
+
     /// A sequence that goes with the column.
     fn own_sequence(&mut self, id: ColumnId, column: &str, ty: SqlType, options: SequenceOptions) -> Result<TableId, SqlError> {
         let taken = |name: &str| self.resolver.catalog.name_taken(self.def.schema, name) || self.sequences.iter().any(|s| s.name == name);

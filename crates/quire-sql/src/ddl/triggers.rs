@@ -6,8 +6,8 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Truncate};
 use quire_syntax::visit_expressions;
 use quire_types::{
-    CatalogChange, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableId, TriggerChange, TriggerDef, TriggerEnabled,
-    TriggerEvents, TriggerTiming,
+    Catalog, CatalogChange, ColumnDef, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
+    TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
 };
 
 use crate::SqlError;
@@ -17,6 +17,7 @@ use crate::dml::response::Response;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions;
+use crate::syntax::column_names::parts;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::{fold, not_a, split};
 use crate::syntax::trigger_parser::{CreateTrigger, TriggerStatement};
@@ -88,6 +89,14 @@ impl StatementContext {
         }
     }
 
+    /// WHEN, with users' types and functions as what they are now.
+    fn lasting_condition(&self, sql: &str) -> Result<String, SqlError> {
+        let written = parse_sql_expression(sql)?;
+        let mut resolved = written.clone();
+        self.resolve_expression(&mut resolved)?;
+        Ok(if resolved == written { sql.to_string() } else { resolved.to_string() })
+    }
+
     fn create_trigger(&mut self, create: &CreateTrigger, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let (table, table_name, is_view) = self.triggered(&create.table, Rights::TRIGGER, transaction)?;
         check_kind(create, &table_name, is_view)?;
@@ -105,7 +114,8 @@ impl StatementContext {
             found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" of relation \"{table_name}\" does not exist")))
         };
         let columns = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
-        if let (Some(condition), Some(def)) = (&create.condition, def) {
+        let condition = create.condition.as_ref().map(|sql| self.lasting_condition(sql)).transpose()?;
+        if let (Some(condition), Some(def)) = (&condition, def) {
             check_condition(create, condition)?;
             self.check_trigger_condition(condition, def, create.events)?;
         }
@@ -127,7 +137,7 @@ impl StatementContext {
             for_each_row: create.for_each_row,
             events: create.events,
             columns,
-            condition: create.condition.clone(),
+            condition,
             arguments: create.arguments.clone(),
             old_table: create.old_table.as_ref().map(fold),
             new_table: create.new_table.as_ref().map(fold),
@@ -306,4 +316,15 @@ pub(super) fn rename_column(table: TableId, from: &str, to: &str, transaction: &
         }
     }
     Ok(())
+}
+
+/// The triggers of a table that name a column, in UPDATE OF or in WHEN.
+pub(super) fn using(table: &TableDef, column: &ColumnDef, catalog: &Catalog) -> Vec<Arc<TriggerDef>> {
+    let is_it = |expr: &Expr| match parts(expr).as_slice() {
+        [_, name] if *name == column.name => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    let mentions = |sql: &String| parse_sql_expression(sql).is_ok_and(|condition| visit_expressions(&condition, is_it).is_break());
+    let uses = |trigger: &&Arc<TriggerDef>| trigger.columns.contains(&column.id) || trigger.condition.as_ref().is_some_and(mentions);
+    catalog.triggers_on(table.id).filter(uses).cloned().collect()
 }

@@ -1,14 +1,12 @@
-//! What is made with a type that users define: columns, defaults, CHECKs and views. They go with it, or are written again when its values change.
+//! What is made with a type that users define: columns, defaults, CHECKs and views. They go with it.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Value};
-use quire_syntax::visit_expressions_mut;
+use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
-    CatalogChange, ColumnDef, ColumnId, ConstraintKind, FunctionDef, Generated, SqlType, TableDef, TableId, TypeChange, TypeDef, TypeId,
-    TypeKind, ViewDef,
+    CatalogChange, ColumnDef, ColumnId, ConstraintKind, FunctionDef, SqlType, TableDef, TableId, TypeChange, TypeDef, TypeId, TypeKind,
+    ViewDef,
 };
 
 use crate::ddl::alter_table::{depended_on, drop_foreign_keys, foreign_keys_over};
@@ -20,11 +18,7 @@ use crate::names::materialized_views::relation_of;
 use crate::names::resolver::Resolver;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::call;
-use crate::syntax::casts::{ast_type, cast_to};
-use crate::syntax::expressions::{self, case, equal, parse_sql_expression, text_literal};
-use crate::syntax::identifiers::fold;
-use crate::syntax::parse;
+use crate::syntax::casts::ast_type;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
@@ -149,151 +143,5 @@ impl StatementContext {
             }
         }
         self.carry_out(alteration, transaction).await
-    }
-
-    /// Rows hold labels: those that have the old one are written again, and so is what says it.
-    pub(super) async fn rename_label(&mut self, id: TypeId, from: &str, to: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let ty = SqlType::Enum(id);
-        let catalog = transaction.catalog().clone();
-        let columns = |table: &TableDef| table.columns.iter().filter(|c| c.ty == ty).map(|c| c.name.clone()).collect::<Vec<_>>();
-        for view in catalog.views.values() {
-            let read = view.reads.iter().filter_map(|read| catalog.tables.get(&read.id));
-            let label = Label { ty, from, to, columns: read.flat_map(|table| columns(table)).collect() };
-            let sql = label.in_query(&view.sql)?;
-            if sql != view.sql {
-                let view = ViewDef { sql, ..view.as_ref().clone() };
-                transaction.change("ALTER TYPE", CatalogChange::CreateView { view, replace: true })?;
-            }
-        }
-        for table in catalog.tables.values() {
-            let label = Label { ty, from, to, columns: columns(table) };
-            let path = self.search_path();
-            let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let mut alteration = Alteration::new(table.clone(), &resolver);
-            label.in_definition(&mut alteration.builder.def)?;
-            // The labels of every table of the type become others alike.
-            alteration.keeps_equal = true;
-            for column in table.columns.iter().filter(|column| column.ty.of_user() == Some(id)) {
-                alteration.conversions.push((column.id, Some(label.renamed_value(column))));
-                alteration.rewrite = true;
-            }
-            if alteration.rewrite || alteration.def() != table.as_ref() {
-                self.carry_out(alteration, transaction).await?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A label that is another from now on.
-struct Label<'a> {
-    ty: SqlType,
-    from: &'a str,
-    to: &'a str,
-    /// Columns of the type.
-    columns: Vec<String>,
-}
-
-impl Label<'_> {
-    fn in_definition(&self, table: &mut TableDef) -> Result<(), SqlError> {
-        for column in &mut table.columns {
-            if let Some(sql) = &mut column.default {
-                let mut expr = parse_sql_expression(sql)?;
-                if column.ty == self.ty {
-                    self.rename_literal(&mut expr);
-                }
-                self.rename_in(&mut expr);
-                *sql = expr.to_string();
-            }
-            if let Some(Generated::Stored(sql)) = &mut column.generated {
-                *sql = self.in_expression(sql)?;
-            }
-        }
-        for constraint in &mut table.constraints {
-            if let ConstraintKind::Check(sql) = &mut constraint.kind {
-                *sql = self.in_expression(sql)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn in_expression(&self, sql: &str) -> Result<String, SqlError> {
-        let mut expr = parse_sql_expression(sql)?;
-        self.rename_in(&mut expr);
-        Ok(expr.to_string())
-    }
-
-    fn in_query(&self, sql: &str) -> Result<String, SqlError> {
-        let mut statements = parse::parse(sql)?;
-        for statement in &mut statements {
-            let _: ControlFlow<()> = visit_expressions_mut(statement, |expr| {
-                self.rename_beside(expr);
-                ControlFlow::Continue(())
-            });
-        }
-        Ok(statements.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
-    }
-
-    fn rename_in(&self, expr: &mut Expr) {
-        let _: ControlFlow<()> = visit_expressions_mut(expr, |expr| {
-            self.rename_beside(expr);
-            ControlFlow::Continue(())
-        });
-    }
-
-    /// A literal that is of the type because of what it stands beside, or is cast to it.
-    fn rename_beside(&self, expr: &mut Expr) {
-        use BinaryOperator as Op;
-        match expr {
-            Expr::Cast { expr: literal, data_type, .. } if *data_type == ast_type(self.ty) => self.rename_literal(literal),
-            Expr::BinaryOp { left, op: Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq, right } => {
-                if self.is_of_type(left) {
-                    self.rename_literal(right);
-                } else if self.is_of_type(right) {
-                    self.rename_literal(left);
-                }
-            }
-            Expr::InList { expr, list, .. } if self.is_of_type(expr) => list.iter_mut().for_each(|item| self.rename_literal(item)),
-            Expr::Between { expr, low, high, .. } if self.is_of_type(expr) => {
-                self.rename_literal(low);
-                self.rename_literal(high);
-            }
-            _ => {}
-        }
-    }
-
-    fn is_of_type(&self, expr: &Expr) -> bool {
-        match expr {
-            Expr::Nested(inner) => self.is_of_type(inner),
-            Expr::Identifier(name) => self.columns.contains(&fold(name)),
-            Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|name| self.columns.contains(&fold(name))),
-            Expr::Cast { data_type, .. } => *data_type == ast_type(self.ty),
-            _ => false,
-        }
-    }
-
-    fn rename_literal(&self, expr: &mut Expr) {
-        match expr {
-            Expr::Nested(inner) => self.rename_literal(inner),
-            Expr::Value(value) => {
-                if let Value::SingleQuotedString(text) = &mut value.value
-                    && text == self.from
-                {
-                    *text = self.to.to_string();
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// What a column's value is then.
-    fn renamed_value(&self, column: &ColumnDef) -> Expr {
-        let (from, to) = (text_literal(self.from), text_literal(self.to));
-        let as_text = |ty| cast_to(expressions::column(&column.name), ty);
-        let value = match column.ty.element() {
-            Some(_) => call("array_replace", vec![as_text(SqlType::Text.array()), from, to]),
-            None => case([(equal(as_text(SqlType::Text), from), to)], Some(as_text(SqlType::Text))),
-        };
-        cast_to(value, column.ty)
     }
 }

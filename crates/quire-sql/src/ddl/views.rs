@@ -181,6 +181,20 @@ fn rename_column(view: &mut ViewDef, column: &str, to: &str) -> Result<(), SqlEr
     Ok(())
 }
 
+/// Before a view gets more columns, those that read it note which it had: they go on seeing only these.
+pub(super) fn note_columns(view: &ViewDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let is_it = |read: &quire_types::ViewRead| read.id == view.id && read.columns.is_empty();
+    let readers: Vec<_> = transaction.catalog().views.values().filter(|other| other.reads.iter().any(is_it)).cloned().collect();
+    for reader in readers {
+        let mut reader = reader.as_ref().clone();
+        for read in reader.reads.iter_mut().filter(|read| is_it(read)) {
+            read.columns = (1..).map(quire_types::ColumnId).zip(view.columns.iter().map(|(name, _)| name.clone())).collect();
+        }
+        transaction.change("CREATE VIEW", CatalogChange::CreateView { view: reader, replace: true })?;
+    }
+    Ok(())
+}
+
 /// A materialized view is altered as the table that has its rows: by actions that the parser knows, and others.
 fn as_table(alter: &AlterView) -> (AlterTable, Vec<FurtherAction>) {
     let (mut operations, mut further) = (vec![], vec![]);

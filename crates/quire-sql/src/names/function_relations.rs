@@ -1,7 +1,13 @@
 //! Functions that users define, in FROM: what they give becomes the rows and columns of a query in their place.
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, TableAlias, TableAliasColumnDef, TableFactor, Value};
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, Function, FunctionArguments, Ident, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs,
+    TableWithJoins, Value,
+};
 use datafusion::sql::sqlparser::tokenizer::Span;
+use quire_syntax::visit_expressions;
 use quire_types::{Catalog, FunctionDef, FunctionType, SqlType, TypeId};
 
 use crate::SqlError;
@@ -12,6 +18,7 @@ use crate::names::user_function::ARGUMENT;
 use crate::syntax::ast::{call, call_with};
 use crate::syntax::mentioned_columns::argument_names_column;
 use crate::syntax::queries;
+use crate::syntax::user_calls::called;
 
 /// What the rows of a function are called within that query, and what each of them is.
 const ROWS: &str = "quire:rows";
@@ -78,6 +85,30 @@ pub(crate) fn write_out(factor: &mut TableFactor, resolver: &Resolver<'_>) -> Re
     alias.columns.iter_mut().for_each(|column| column.data_type = None);
     *factor = TableFactor::Derived { lateral, subquery: queries::select(items, vec![rows], None), alias: Some(alias), sample: None };
     Ok(())
+}
+
+/// Makes such a query the call again, for who shows a definition.
+pub(crate) fn write_back(factor: &mut TableFactor) {
+    let TableFactor::Derived { subquery, alias, .. } = &*factor else { return };
+    let SetExpr::Select(select) = subquery.body.as_ref() else { return };
+    let is_rows = |alias: &TableAlias| alias.name.value == ROWS;
+    let [TableWithJoins { relation: rows @ TableFactor::Derived { alias: Some(inner), .. }, .. }] = select.from.as_slice() else { return };
+    if !is_rows(inner) || alias.as_ref().is_some_and(is_rows) {
+        return;
+    }
+    let found = visit_expressions(rows, |expr| match expr {
+        Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) if called(name).is_some() => {
+            ControlFlow::Break((name.clone(), list.args.clone()))
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    let ControlFlow::Break((function, arguments)) = found else { return };
+    let is_numbered = select.projection.last() == Some(&queries::item(queries::row_number(), "ordinality"));
+    let mut call = queries::table(function, None).relation;
+    if let TableFactor::Table { args, alias: own, with_ordinality, .. } = &mut call {
+        (*args, *own, *with_ordinality) = (Some(TableFunctionArgs { args: arguments, settings: None }), alias.clone(), is_numbered);
+    }
+    *factor = call;
 }
 
 /// The columns of what a function gives, if it gives rows with several parts.

@@ -4,11 +4,13 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, JoinOperator, Query, Select, SetExpr, Statement, TableFactor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{
+    Expr, GroupByExpr, Join, JoinOperator, Query, Select, SetExpr, Statement, TableFactor, TableWithJoins, VisitorMut,
+};
 use quire_syntax::{VisitMut, visit_expressions};
 
 use crate::names::resolver::Resolver;
-use crate::names::whole_rows::name_of;
+use crate::names::whole_rows::{gather, name_of};
 use crate::syntax::column_names::{may_be_one, parts};
 use crate::syntax::expressions::{column_of, quoted};
 use crate::syntax::grouping::meant;
@@ -44,14 +46,17 @@ impl VisitorMut for Grouped<'_> {
 }
 
 fn loses_keys(select: &Select) -> bool {
-    let weight = |join: &JoinOperator| match join {
-        JoinOperator::FullOuter(_) => 2,
-        JoinOperator::Right(_) | JoinOperator::RightOuter(_) => 1,
-        _ => 0,
+    let loses = |table: &TableWithJoins| {
+        let weight = |join: &Join| match join.join_operator {
+            JoinOperator::FullOuter(_) => 3,
+            JoinOperator::Right(_) | JoinOperator::RightOuter(_) => 2,
+            _ if matches!(join.relation, TableFactor::NestedJoin { .. }) => 3,
+            _ => 0,
+        };
+        let weight: usize = table.joins.iter().map(weight).sum();
+        weight > 2 || weight > 0 && (table.joins.len() > 1 || matches!(table.relation, TableFactor::NestedJoin { .. }))
     };
-    let is_grouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if !keys.is_empty());
-    is_grouped
-        && select.from.iter().any(|table| table.joins.len() + table.joins.iter().map(|join| weight(&join.join_operator)).sum::<usize>() > 2)
+    matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if !keys.is_empty()) && select.from.iter().any(loses)
 }
 
 fn columns_named(within: &impl quire_syntax::Visit) -> HashSet<Vec<String>> {
@@ -70,7 +75,9 @@ impl Grouped<'_> {
         if keys.iter().any(|key| matches!(key, Expr::GroupingSets(_) | Expr::Rollup(_) | Expr::Cube(_))) {
             return;
         }
-        for factor in from.iter().flat_map(|table| std::iter::once(&table.relation).chain(table.joins.iter().map(|join| &join.relation))) {
+        let mut factors = vec![];
+        from.iter().for_each(|table| gather(table, false, &mut |factor, _| factors.push(factor)));
+        for factor in factors {
             let TableFactor::Table { name, alias, args: None, .. } = factor else { continue };
             let is_renamed = alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
             let (Ok(Some(table)), Some(relation), false) = (self.0.find_table(name), name_of(factor), is_renamed || name.0.len() == 1)

@@ -22,7 +22,7 @@ use crate::names::rows_in_changes::returned;
 use crate::names::whole_rows::name_of;
 use crate::postgres::relations;
 use crate::syntax::ast::{call, constraint, constraint_mut};
-use crate::syntax::column_names::item_name;
+use crate::syntax::column_names::{derived_names, item_name, marked};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::set_returning::has_one_column;
@@ -88,6 +88,11 @@ impl Written<'_> {
     /// The columns of a relation, and what stands for each; `None` if they are not known.
     pub(super) fn columns_of(&mut self, factor: &TableFactor) -> Option<Vec<(String, Expr)>> {
         Some(self.relation(&mut factor.clone())?.into_iter().map(|column| (column.name, column.expr)).collect())
+    }
+
+    /// Likewise of all relations in a FROM, in the order of `*`.
+    pub(super) fn columns_in(&mut self, from: &[TableWithJoins]) -> Option<Vec<(String, Expr)>> {
+        Some(self.columns(&mut from.to_vec())?.into_iter().map(|column| (column.name, column.expr)).collect())
     }
 
     /// Puts what columns stand for where an expression names them by themselves, also within its subqueries.
@@ -190,6 +195,7 @@ impl Written<'_> {
     }
 
     fn relation(&mut self, factor: &mut TableFactor) -> Option<Vec<Column>> {
+        let is_listed = matches!(factor, TableFactor::Derived { subquery, .. } if derived_names(&subquery.body).is_some());
         let (name, named, known) = match factor {
             TableFactor::Table { name, alias, args: None, .. } => {
                 let bare = name.0.last()?.as_ident()?;
@@ -221,8 +227,16 @@ impl Written<'_> {
         };
         let named: Vec<String> = named.iter().map(|column| fold(&column.name)).collect();
         let rest = known.into_iter().skip(named.len());
-        let columns = named.iter().cloned().chain(rest).map(|column| {
-            let expr = Expr::CompoundIdentifier(vec![name.clone(), Ident::with_quote('"', column.clone())]);
+        let mut namesakes: HashMap<String, usize> = HashMap::new();
+        let columns = named.iter().cloned().chain(rest).enumerate().map(|(at, column)| {
+            // Those of one name are told apart by `column_names`, or behind a `*` by the planner.
+            let before = namesakes.entry(column.clone()).and_modify(|before| *before += 1).or_default();
+            let own = match *before {
+                0 => Ident::with_quote('"', column.clone()),
+                _ if is_listed => marked(&column, at),
+                before => Ident::with_quote('"', format!("{column}:{before}")),
+            };
+            let expr = Expr::CompoundIdentifier(vec![name.clone(), own]);
             Column { name: column, expr, is_merged: false }
         });
         Some(columns.collect())

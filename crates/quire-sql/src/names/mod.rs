@@ -24,6 +24,7 @@ pub(crate) mod resolver;
 pub(crate) mod row_expansion;
 mod rows_in_changes;
 pub(crate) mod sequence_defaults;
+mod shadowed_columns;
 pub(crate) mod updatable_views;
 pub(crate) mod user_aggregate;
 pub(crate) mod user_function;

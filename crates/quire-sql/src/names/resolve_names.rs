@@ -18,6 +18,7 @@ use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
+use crate::names::shadowed_columns;
 use crate::names::{
     function_calls, function_relations, join_using, merge_clauses, populated_records, reg_casts, row_expansion, rows_in_changes,
     user_types, whole_rows,
@@ -64,6 +65,7 @@ pub(crate) fn resolve(
         row_expansion::write_out(&mut statement, &names.resolver());
     }
     join_using::write_out(&mut statement, &names.resolver());
+    shadowed_columns::write_out(&mut statement, &names.resolver());
     grouped_keys::write_out(&mut statement, &names.resolver());
     if names.merges {
         merge_clauses::write_out(&mut statement, &names.resolver())?;
@@ -401,6 +403,7 @@ impl VisitorMut for Names<'_> {
                 flow(reserved(ident))?;
                 self.names_row |= self.called.iter().flatten().any(|name| ident.value.eq_ignore_ascii_case(name));
             }
+            Expr::QualifiedWildcard(..) => self.names_row = true,
             Expr::Function(function) => {
                 flow(check_arguments(function))?;
                 self.names_row |= has_row(function);

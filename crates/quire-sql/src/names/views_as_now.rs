@@ -12,15 +12,18 @@ use datafusion::sql::sqlparser::ast::{
 use quire_syntax::{Visit, VisitMut, visit_expressions_mut, visit_relations};
 use quire_types::{Catalog, ColumnDef, TableDef, ViewDef, ViewRead};
 
+use crate::SqlError;
 use crate::names::join_using::{Written, result_names};
 use crate::names::resolver::Resolver;
 use crate::names::view_references::name_anew;
+use crate::names::{function_relations, whole_rows};
 use crate::syntax::ast::constraint;
 use crate::syntax::column_names::leading_select;
 use crate::syntax::expressions::{column, column_of, quoted};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::queries;
+use crate::syntax::user_calls;
 
 /// Who reads the query.
 #[derive(Clone, Copy, PartialEq)]
@@ -33,6 +36,9 @@ pub(crate) enum Wildcards {
 
 /// The query with its relations by their present names, known within it by those that they had.
 pub(crate) fn with_relations(mut query: Query, reads: &[ViewRead], catalog: &Catalog, wildcards: Wildcards) -> Query {
+    if wildcards == Wildcards::Kept {
+        let _: ControlFlow<()> = VisitMut::visit(&mut query, &mut WrittenBack);
+    }
     rename(&mut query, reads, catalog, wildcards);
     query
 }
@@ -44,12 +50,34 @@ fn rename<T: Visit + VisitMut>(part: &mut T, reads: &[ViewRead], catalog: &Catal
     let _: ControlFlow<()> = VisitMut::visit(part, &mut Renamed { reads, catalog, said });
 }
 
-/// Likewise a statement of a function's body. What it changes has no other name for its columns than the present one.
+/// Likewise a statement of a function's body. One that changes rows knows columns by their present names only: see [`check_columns`].
 pub(crate) fn in_statement(statement: &mut Statement, reads: &[ViewRead], catalog: &Catalog) {
     match statement {
         Statement::Query(query) if changes_within(query).is_empty() => rename(query.as_mut(), reads, catalog, Wildcards::Kept),
         other => name_anew(other, reads, catalog),
     }
+}
+
+/// 0A000 for such a statement that changes rows, if a name in it has come to mean another column.
+pub(crate) fn check_columns(statement: &Statement, reads: &[ViewRead], catalog: &Catalog) -> Result<(), SqlError> {
+    if matches!(statement, Statement::Query(query) if changes_within(query).is_empty()) {
+        return Ok(());
+    }
+    for (read, table) in reads.iter().filter_map(|read| Some((read, catalog.tables.get(&read.id)?))) {
+        for column in table.columns.iter().filter(|column| name_then(read, column) != Some(&column.name)) {
+            let mut said = Said::default();
+            let _: ControlFlow<()> = Visit::visit(statement, &mut said);
+            let was_another = read.columns.iter().any(|(_, then)| *then == column.name);
+            let is_word = || {
+                statement.to_string().split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word.eq_ignore_ascii_case(&column.name))
+            };
+            if said.names.contains(&column.name) || was_another && is_word() {
+                let message = format!("\"{}\" has become another column of \"{}\" since the function was created", column.name, table.name);
+                return Err(SqlError::new("0A000", message).with_hint("Create the function again, with OR REPLACE."));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Likewise a policy's condition, which reads its own table first.
@@ -82,7 +110,8 @@ pub(crate) fn in_policy(condition: &mut Expr, reads: &[ViewRead], table: &TableD
 pub(crate) fn with_names(mut query: Query, view: &ViewDef, resolver: &Resolver<'_>) -> Query {
     let wanted: Vec<&String> = view.columns.iter().map(|(name, _)| name).collect();
     let given = result_names(&query, resolver).unwrap_or_default();
-    if given.iter().eq(wanted.iter().copied()) {
+    // A function may have another name by now, too.
+    if given.iter().eq(wanted.iter().copied()) && !view.sql.contains(user_calls::PREFIX) {
         return query;
     }
     let is_sorted = query.order_by.is_some();
@@ -104,6 +133,23 @@ pub(crate) fn with_names(mut query: Query, view: &ViewDef, resolver: &Resolver<'
     let items = wanted.iter().map(|name| SelectItem::UnnamedExpr(column_of(&relation, *name))).collect();
     let rows = queries::derived(Box::new(query), relation, wanted.into_iter().map(quoted).collect());
     *queries::select(items, vec![rows], None)
+}
+
+/// Undoes what only our planner would understand.
+struct WrittenBack;
+
+impl VisitorMut for WrittenBack {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        function_relations::write_back(factor);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        whole_rows::write_back(expr);
+        ControlFlow::Continue(())
+    }
 }
 
 /// What of a query may come to mean a column that was added.
@@ -155,6 +201,12 @@ impl<'a> Renamed<'a> {
         Some([&self.catalog.schemas.get(&schema)?.name, name])
     }
 
+    /// Whether a view has got a column by whose name the query means another.
+    fn has_taken_names(&self, read: &ViewRead) -> bool {
+        let columns = self.catalog.views.get(&read.id).into_iter().flat_map(|view| &view.columns);
+        columns.skip(read.columns.len()).any(|(name, _)| self.said.names.contains(name))
+    }
+
     /// What the table's columns are to be called in the query, if not all as they are.
     fn columns(&self, table: &TableDef, read: &ViewRead) -> Option<Vec<String>> {
         let is_taken = |name: &String| self.said.names.contains(name) || read.columns.iter().any(|(_, then)| then == name);
@@ -181,7 +233,15 @@ impl VisitorMut for Renamed<'_> {
             *name = ObjectName::from(now.map(quoted).to_vec());
             alias.get_or_insert_with(as_then);
         }
-        let Some(table) = self.catalog.tables.get(&read.id) else { return ControlFlow::Continue(()) };
+        let Some(table) = self.catalog.tables.get(&read.id) else {
+            // Of a view they are noted when it gets more.
+            if !read.columns.is_empty() && (self.said.takes_all || self.has_taken_names(read)) {
+                let kept = read.columns.iter().map(|(_, then)| SelectItem::UnnamedExpr(column(then)));
+                let subquery = queries::select(kept.collect(), vec![queries::table(name.clone(), None)], None);
+                *factor = TableFactor::Derived { lateral: false, subquery, alias: alias.take().or_else(|| Some(as_then())), sample: None };
+            }
+            return ControlFlow::Continue(());
+        };
         if self.said.takes_all && table.columns.iter().any(|column| name_then(read, column).is_none()) {
             let kept = table.columns.iter().filter_map(|now| Some(queries::item(column(&now.name), name_then(read, now)?)));
             let subquery = queries::select(kept.collect(), vec![queries::table(name.clone(), None)], None);

@@ -160,6 +160,15 @@ pub(crate) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>) {
     let _: ControlFlow<()> = statement.visit(&mut WholeRows { resolver, written: Written::new(resolver), scopes: vec![], aside: vec![] });
 }
 
+/// Makes a row that was written out the name of its relation again, for who shows a definition.
+pub(crate) fn write_back(expr: &mut Expr) {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = &*expr else { return };
+    let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::CompoundIdentifier(column)))) = list.args.get(3) else { return };
+    if let (true, [relation, _]) = (name.to_string() == TYPED_ROW, column.as_slice()) {
+        *expr = Expr::Identifier(relation.clone());
+    }
+}
+
 /// A relation whose rows can be named.
 pub(super) struct Relation {
     name: String,
@@ -224,6 +233,10 @@ impl WholeRows<'_> {
         match expr {
             Expr::Identifier(ident) => self.meant(&fold(ident)),
             Expr::Nested(inner) => self.meant_by(inner),
+            Expr::QualifiedWildcard(name, _) => {
+                let name = fold(name.0.last()?.as_ident()?);
+                self.scopes.iter().rev().flatten().find(|relation| relation.name == name).filter(|relation| relation.columns.is_some())
+            }
             _ => None,
         }
     }
@@ -359,7 +372,7 @@ impl VisitorMut for WholeRows<'_> {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         show_attributes(expr);
         match expr {
-            Expr::Identifier(_) => {
+            Expr::Identifier(_) | Expr::QualifiedWildcard(..) => {
                 if let Some(relation) = self.meant_by(expr) {
                     *expr = relation.row();
                 } else if let Some(item) = self.json_item(expr) {

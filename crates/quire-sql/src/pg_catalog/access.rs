@@ -8,12 +8,15 @@ use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_functions::quoted;
-use quire_types::{Access, Catalog, ColumnId, Grant, ObjectKind, PUBLIC, Rights, RightsTarget, RoleDef, RoleId, SchemaId, TableId};
+use quire_types::{
+    Access, Catalog, ColumnId, FunctionId, Grant, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId, SchemaId, TableId,
+};
 
 use crate::SqlError;
 use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::reg_casts::schema_oid;
+use crate::pg_catalog::object_names;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
@@ -290,6 +293,16 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
                 },
             })
         }),
+        ("has_function_privilege", DataType::Boolean, |cell, args, rows| {
+            on(cell, args, rows, ObjectKind::Function, |seen, name| {
+                let oid = match name {
+                    Name::Oid(oid) => oid,
+                    Name::Text(name) => object_names::oid_of(seen, Reg::Procedure, &name)?,
+                };
+                let id = u32::try_from(oid).ok().map(FunctionId);
+                Ok(id.filter(|id| seen.catalog.functions.get(*id).is_some()).map(RightsTarget::Function))
+            })
+        }),
         ("pg_has_role", DataType::Boolean, has_role),
     ];
     register_all(context, cell, functions);
@@ -421,6 +434,8 @@ fn on(
         let is_system = [PG_CATALOG, INFORMATION_SCHEMA].map(RightsTarget::Schema).iter().any(|schema| target.as_ref() == Some(schema));
         out.push(match is_system {
             true => Some(wanted.iter().any(|(right, grantable)| *right == Rights::USAGE && !grantable)),
+            // So are its functions, and everybody may call them.
+            false if kind == ObjectKind::Function && target.is_none() => Some(wanted.iter().any(|(_, grantable)| !grantable)),
             false => target.and_then(|target| holds(seen.catalog, role, target, &wanted)),
         });
     }

@@ -12,6 +12,7 @@ use quire_functions::functions::TYPED_ROW;
 use quire_functions::quoted;
 use quire_types::{SqlType, TableDef};
 
+use crate::postgres::signatures;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
@@ -404,9 +405,15 @@ impl Printer<'_> {
                 _ => return None,
             }
         }
+        let known: Vec<Option<SqlType>> = args.iter().map(|arg| if let Ty::Of(ty) = arg.ty { Some(ty) } else { None }).collect();
         for (at, arg) in args.iter_mut().enumerate().filter(|(_, arg)| arg.ty == Ty::Literal) {
             if let Some(ty) = type_of_literal(&name, at, list.args.len()) {
                 *arg = self.cast(arg, ty, Ty::Other);
+            } else if let Some(ty) = signatures::argument(&name, &known, at).filter(|ty| *ty != SqlType::Text) {
+                *arg = self.coerced(arg, ty);
+            } else if is_users && let Some(constant) = arg.text.strip_suffix("::text") {
+                // What the function takes is not known here: who reads the definition finds out again.
+                arg.text = constant.to_string();
             }
         }
         if name == "quire_text_config" {

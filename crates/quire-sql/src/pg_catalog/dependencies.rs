@@ -1,16 +1,22 @@
 //! What depends on what: `pg_depend`, by which tools put definitions in order, and `pg_rewrite`, which has the views' queries.
 
-use quire_types::{AttributeDef, Catalog, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, TableDef, TypeId, TypeKind};
+use quire_types::{
+    AttributeDef, Catalog, ColumnId, ConstraintDef, ConstraintKind, FunctionBody, FunctionType, Generated, SqlType, TableDef, TypeId,
+    TypeKind, ViewDef, ViewRead,
+};
 
 use crate::base::builtin::EXTENSIONS as EXTENSIONS_BUILT_IN;
 use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
 use crate::names::materialized_views::relation_of;
 use crate::names::sequence_defaults::sequences_of;
+use crate::names::view_references::written;
 use crate::pg_catalog::constraints::{attribute_number, referenced_index};
 use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
+use crate::syntax::grouping::grouped_columns;
 use crate::syntax::mentioned_columns::check_columns;
+use crate::syntax::user_calls;
 use crate::values;
 
 /// The catalogs that things are in, by their oids.
@@ -20,6 +26,7 @@ const RULES: i64 = 2618;
 const TYPES: i64 = 1247;
 const FUNCTIONS: i64 = 1255;
 const CONSTRAINTS: i64 = 2606;
+const SCHEMAS: i64 = 2615;
 const EXTENSIONS: i64 = 3079;
 
 /// Something and what it depends on: its catalog, its oid, and the number of its column, or 0.
@@ -37,9 +44,32 @@ fn row(thing: Thing, on: Thing, kind: &str) -> Row {
     ])
 }
 
-/// `pg_depend`: sequences on the columns that own them, rows' types on tables, tables on those above them, defaults on sequences, indexes and
-/// constraints on tables and keys, views on what they read, functions on the types and relations that they name, types on their extensions, and
-/// composite types on those of their parts.
+/// What a definition's text depends on: the users' functions and types that it names, and the sequences that it takes values from.
+fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
+    let mut things: Vec<Thing> = sequences_of(sql).into_iter().map(|sequence| (CLASSES, sequence.0.into(), 0)).collect();
+    // Lasting names are in quotes, and have a colon.
+    for name in sql.split('"').skip(1).step_by(2).filter(|name| name.contains(':')) {
+        let digits = name.split(':').nth(1).map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default());
+        let Some(id) = digits.and_then(|digits| digits.parse::<u32>().ok()) else { continue };
+        if name.starts_with(user_calls::PREFIX) {
+            things.push((FUNCTIONS, id.into(), 0));
+        } else if catalog.types.get(TypeId(id)).is_some() {
+            things.push((TYPES, id.into(), 0));
+        }
+    }
+    things.sort_unstable();
+    things.dedup();
+    things
+}
+
+/// The user's type of a column, or of what a domain is over.
+fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<Thing> {
+    domain.or_else(|| ty.of_user()).map(|id| (TYPES, id.0.into(), 0))
+}
+
+/// `pg_depend`: relations on their schemas, sequences on the columns that own them, rows' types on tables, tables on those above them,
+/// columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types on their extensions, and
+/// every definition on what its text names.
 pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for sequence in catalog.sequences.values() {
@@ -55,15 +85,20 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         // A function that gives a table's rows comes after the table.
         let rows_of = (TYPES, TypeId::of_rows(table.id).0.into(), 0);
         rows.push(row(rows_of, (CLASSES, table.id.0.into(), 0), "i"));
+        // By this row dumps find the materialized views that others read.
+        rows.push(row((CLASSES, table.id.0.into(), 0), (SCHEMAS, table.schema.0.into(), 0), "n"));
         // A partition goes with the table above it.
         let kind = if table.is_partition() { "a" } else { "n" };
         let parents = table.inheritance.parents.iter();
         rows.extend(parents.map(|parent| row((CLASSES, table.id.0.into(), 0), (CLASSES, parent.0.into(), 0), kind)));
         for (at, column) in table.columns.iter().enumerate() {
-            let Some(default) = &column.default else { continue };
+            let own = (CLASSES, table.id.0.into(), at + 1);
+            rows.extend(user_type(column.ty, column.domain).map(|ty| row(own, ty, "n")));
+            let generated = if let Some(Generated::Stored(sql)) = &column.generated { Some(sql) } else { None };
+            let Some(sql) = generated.or(column.default.as_ref()) else { continue };
             let thing = (DEFAULTS, default_oid(table, at), 0);
-            rows.push(row(thing, (CLASSES, table.id.0.into(), at + 1), "a"));
-            rows.extend(sequences_of(default).into_iter().map(|sequence| row(thing, (CLASSES, sequence.0.into(), 0), "n")));
+            rows.push(row(thing, own, if generated.is_some() { "i" } else { "a" }));
+            rows.extend(named_in(sql, catalog).into_iter().map(|named| row(thing, named, "n")));
         }
         rows.extend(of_constraints(table, catalog));
     }
@@ -77,6 +112,12 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         let users = (1..).zip(ty.attributes()).filter_map(|(number, attribute)| Some((number, of_user(attribute)?)));
         rows.extend(users.map(|(number, oid)| row((CLASSES, class, number), (TYPES, oid.into(), 0), "n")));
     }
+    for ty in catalog.types.0.values() {
+        let TypeKind::Domain(domain) = &ty.kind else { continue };
+        let texts = domain.default.iter().chain(domain.checks.iter().map(|(_, sql)| sql));
+        let needed = texts.flat_map(|sql| named_in(sql, catalog)).chain(user_type(domain.ty, domain.over));
+        rows.extend(needed.map(|thing| row((TYPES, ty.id.0.into(), 0), thing, "n")));
+    }
     for range in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Range(_))) {
         rows.push(row((TYPES, range.id.multirange().0.into(), 0), (TYPES, range.id.0.into(), 0), "i"));
     }
@@ -85,6 +126,8 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         let rule = (RULES, rule_oid(id), 0);
         rows.push(row(rule, (CLASSES, id.into(), 0), "i"));
         rows.extend(view.reads.iter().map(|read| row(rule, (CLASSES, read.id.0.into(), 0), "n")));
+        rows.extend(named_in(&view.sql, catalog).into_iter().chain(keys_grouped_by(view, catalog)).map(|thing| row(rule, thing, "n")));
+        rows.extend(view.rows_in().is_none().then(|| row((CLASSES, id.into(), 0), (SCHEMAS, view.schema.0.into(), 0), "n")));
     }
     for function in catalog.functions.0.values() {
         let thing: Thing = (FUNCTIONS, function.id.0.into(), 0);
@@ -99,7 +142,8 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         // Dumps leave out what comes with a range.
         let made_with = function.returns.of_user().filter(|_| makes_ranges(function));
         rows.extend(made_with.map(|ty| row(thing, (TYPES, ty.0.into(), 0), "i")));
-        if let FunctionBody::Parsed { reads, .. } = &function.body {
+        if let FunctionBody::Parsed { sql, reads } = &function.body {
+            rows.extend(named_in(sql, catalog).into_iter().filter(|named| *named != thing).map(|named| row(thing, named, "n")));
             rows.extend(reads.iter().map(|read| row(thing, (CLASSES, read.id.0.into(), 0), "n")));
         }
     }
@@ -110,6 +154,19 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         rows.extend([ty, ty.array()].map(|ty| row((TYPES, values::oid_of(ty).into(), 0), extension, "e")));
     }
     rows
+}
+
+/// The primary keys that a view groups by: it may show other columns of their tables, which it can only when they are there.
+fn keys_grouped_by(view: &ViewDef, catalog: &Catalog) -> Vec<Thing> {
+    let Some(query) = view.sql.contains("GROUP BY").then(|| written(view)).flatten() else { return vec![] };
+    let grouped = grouped_columns(&query);
+    let key_of = |read: &ViewRead| {
+        let table = catalog.tables.get(&read.id)?;
+        let is_grouped = |id: &ColumnId| read.columns.iter().any(|(known, then)| known == id && grouped.contains(then));
+        let is_key = |constraint: &ConstraintDef| matches!(&constraint.kind, ConstraintKind::PrimaryKey(key) if key.iter().all(is_grouped));
+        Some((CONSTRAINTS, constraint_oid(table, table.constraints.iter().position(is_key)?), 0))
+    };
+    view.reads.iter().filter_map(key_of).collect()
 }
 
 /// An index comes after its table or, where it is that of a constraint, goes with this; a foreign key comes after the key that it refers to. Who
@@ -131,6 +188,9 @@ fn of_constraints(table: &TableDef, catalog: &Catalog) -> Vec<Row> {
             kind => kind.index_columns().map(<[ColumnId]>::to_vec).unwrap_or_default(),
         };
         rows.extend(columns(table, &of_table).into_iter().map(|column| row(dependent, column, "a")));
+        let check = if let ConstraintKind::Check(sql) = &constraint.kind { Some(sql.as_str()) } else { None };
+        let texts = constraint.kind.index_form().into_iter().flat_map(|form| form.texts()).map(AsRef::as_ref).chain(check);
+        rows.extend(texts.flat_map(|sql: &str| named_in(sql, catalog)).map(|named| row(dependent, named, "n")));
         if constraint.is_constraint() && constraint.kind.index_columns().is_some() {
             rows.push(row(index, own, "i"));
         }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use quire_types::{Catalog, ColumnDef, DomainDef, SqlType, TypeDef};
 
+use crate::names::function_calls;
+use crate::names::sequence_defaults::{sequences_of, shown_default};
 use crate::names::user_types::domain_default;
 use crate::pg_catalog::deparse;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
@@ -30,7 +32,7 @@ fn category(ty: SqlType) -> &'static str {
 }
 
 /// Columns of `pg_type`.
-pub(super) fn type_row(domain: &DomainDef) -> Row {
+pub(super) fn type_row(catalog: &Catalog, domain: &DomainDef) -> Row {
     let base = values::oid_of(domain.ty);
     let info = builtin_types::by_oid(base.into());
     let mut row = Row::from([
@@ -50,7 +52,11 @@ pub(super) fn type_row(domain: &DomainDef) -> Row {
         ("typnotnull", truth(domain.not_null)),
     ]);
     if let Some(default) = &domain.default {
-        let default = deparse::default(default, domain.ty);
+        let placed = |oid: i64| {
+            let sequence = u32::try_from(oid).ok().and_then(|id| catalog.sequences.get(&quire_types::TableId(id)));
+            sequence.map_or_else(|| oid.to_string(), |sequence| function_calls::placed(catalog, &[], sequence.schema, &sequence.name))
+        };
+        let default = if sequences_of(default).is_empty() { deparse::default(default, domain.ty) } else { shown_default(default, placed) };
         row.insert("typdefault", text(&default));
         row.insert("typdefaultbin", text(default));
     }

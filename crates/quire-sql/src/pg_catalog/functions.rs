@@ -128,7 +128,7 @@ const NOTHING: [&str; 5] = [
 ];
 
 /// All is visible in `pg_catalog`, and what is built in is for everybody.
-const ALWAYS: [&str; 19] = [
+const ALWAYS: [&str; 18] = [
     "pg_operator_is_visible",
     "pg_opclass_is_visible",
     "pg_opfamily_is_visible",
@@ -141,7 +141,6 @@ const ALWAYS: [&str; 19] = [
     "pg_ts_config_is_visible",
     "pg_relation_is_publishable",
     "has_foreign_data_wrapper_privilege",
-    "has_function_privilege",
     "has_language_privilege",
     "has_parameter_privilege",
     "has_server_privilege",

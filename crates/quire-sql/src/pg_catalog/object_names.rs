@@ -117,7 +117,7 @@ impl ObjectNames for SessionNames {
     }
 }
 
-fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
+pub(super) fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
     if let Some(oid) = reg_casts::oid_named(of, name, seen.catalog, seen.path)? {
         return Ok(oid);
     }

@@ -163,16 +163,16 @@ fn shown(seen: &Seen<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_def
         };
         let name = argument.name.as_ref().map(|name| format!("{} ", quoted(name))).unwrap_or_default();
         let default = argument.default.as_ref().filter(|_| with_defaults);
-        let default = default.map(|sql| format!(" DEFAULT {}", shown_default(argument, sql))).unwrap_or_default();
+        let default = default.map(|sql| format!(" DEFAULT {}", shown_default(seen, argument, sql))).unwrap_or_default();
         format!("{mode}{name}{}{default}", shown_type(seen.catalog, seen.path, argument.ty))
     };
     arguments.iter().map(argument).collect::<Vec<_>>().join(", ")
 }
 
 /// A default as PostgreSQL writes it back: a constant in quotes with its type.
-fn shown_default(argument: &ArgumentDef, sql: &str) -> String {
+fn shown_default(seen: &Seen<'_>, argument: &ArgumentDef, sql: &str) -> String {
     let is_text = sql.starts_with('\'') && sql.ends_with('\'') && !sql[1..sql.len() - 1].contains('\'');
-    let type_name = || builtin_types::format_type(&Catalog::default(), type_oid(argument.ty), None);
+    let type_name = || shown_type(seen.catalog, seen.path, argument.ty);
     match sql.to_uppercase().as_str() {
         "NULL" => format!("NULL::{}", type_name()),
         "TRUE" | "FALSE" => sql.to_lowercase(),
@@ -208,7 +208,7 @@ pub(super) fn identity(seen: &Seen<'_>, oid: i64) -> Option<String> {
 /// `pg_get_function_arg_default`.
 pub(super) fn argument_default(seen: &Seen<'_>, oid: i64, number: i64) -> Option<String> {
     let argument = found(seen, oid)?.arguments.get(usize::try_from(number.checked_sub(1)?).ok()?)?;
-    argument.default.as_ref().map(|sql| shown_default(argument, sql))
+    argument.default.as_ref().map(|sql| shown_default(seen, argument, sql))
 }
 
 /// `pg_get_function_sqlbody`.
@@ -393,7 +393,7 @@ pub(super) fn parameters(seen: &Seen<'_>) -> Vec<Row> {
             ]));
             row.insert("dtd_identifier", text((at + 1).to_string()));
             argument.name.iter().for_each(|name| row.insert("parameter_name", text(name)));
-            argument.default.iter().for_each(|sql| row.insert("parameter_default", text(shown_default(argument, sql))));
+            argument.default.iter().for_each(|sql| row.insert("parameter_default", text(shown_default(seen, argument, sql))));
             row
         };
         function.arguments.iter().enumerate().map(row).collect::<Vec<_>>()

@@ -6,6 +6,7 @@ use quire_functions::quoted;
 use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, TriggerTiming};
 
 use crate::names::function_calls::shown_name;
+use crate::pg_catalog::deparse::as_written;
 use crate::pg_catalog::rows::{Row, count, int, numbers, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::builtin_functions::trigger_function_name;
@@ -124,7 +125,7 @@ pub(super) fn definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<Stri
         trigger.new_table.iter().for_each(|name| out.push_str(&format!("NEW TABLE AS {} ", quoted(name))));
     }
     out.push_str(if trigger.for_each_row { "FOR EACH ROW " } else { "FOR EACH STATEMENT " });
-    trigger.condition.iter().for_each(|condition| out.push_str(&format!("WHEN ({condition}) ")));
+    trigger.condition.iter().for_each(|condition| out.push_str(&format!("WHEN ({}) ", as_written(condition))));
     Some(out + &action(seen, trigger))
 }
 

@@ -81,7 +81,7 @@ fn row(catalog: &Catalog, ty: &TypeDef) -> Row {
             ("typsend", text("enum_send")),
             ("typstorage", text("p")),
         ])),
-        TypeKind::Domain(domain) => row.extend(domains::type_row(domain)),
+        TypeKind::Domain(domain) => row.extend(domains::type_row(catalog, domain)),
         TypeKind::Composite(_) => row.extend(of_rows(composite_class_oid(ty.id))),
         TypeKind::Range(range) => row.extend(ranges::type_row("range", range.element)),
         TypeKind::Multirange(element) => row.extend(ranges::type_row("multirange", *element)),

@@ -19,6 +19,12 @@ use crate::syntax::identifiers::fold;
 /// The definition, with a semicolon at its end.
 pub(super) fn definition(seen: &Seen<'_>, view: &ViewDef, pretty: bool) -> String {
     let Some(query) = written(view) else { return format!(" {};", as_written(&view.sql)) };
+    // The columns of a materialized view are those of its table, and are renamed there.
+    let mut view = view.clone();
+    if let Some(table) = view.rows_in().and_then(|table| seen.catalog.tables.get(&table)) {
+        view.columns.iter_mut().zip(&table.columns).for_each(|((name, _), column)| name.clone_from(&column.name));
+    }
+    let view = &view;
     let as_now = |wildcards| with_relations(query.clone(), &view.reads, seen.catalog, wildcards);
     let plain = as_now(Wildcards::WrittenOut);
     let set_out = Writer::new(seen, &plain, view, pretty).and_then(|writer| writer.query(&plain, view)).unwrap_or_else(|| {
@@ -199,8 +205,9 @@ fn source(seen: &Seen<'_>, factor: &TableFactor, view: &ViewDef) -> Option<Sourc
         let columns = then.map(|column| (column.name.clone(), column.ty)).collect();
         (table.id, table.name.clone(), columns)
     } else {
-        let view = resolver.find_view(name).ok()??;
-        (view.id, view.name.clone(), view.columns.clone())
+        let other = resolver.find_view(name).ok()??;
+        let known = view.reads.iter().find(|read| read.id == other.id).map(|read| read.columns.len()).filter(|known| *known > 0);
+        (other.id, other.name.clone(), other.columns.iter().take(known.unwrap_or(usize::MAX)).cloned().collect())
     };
     let shown = seen.class_name(id.0.into());
     match alias {

@@ -57,7 +57,12 @@ pub(crate) fn text_of_union(plan: &LogicalPlan, column: usize) -> Option<SqlType
                 |query: &LogicalPlan| origin(query, column).is_some_and(|(expr, _)| matches!(uncast(expr), Expr::Literal(..)));
             let type_of = |query: &Arc<LogicalPlan>| {
                 let computed = || wire_type_of(query, column).map(WireType::stored);
-                text_of_union(query, column).or_else(computed).or_else(|| SqlType::of_field(query.schema().fields().get(column)?))
+                // A select list has the union's own columns by now.
+                let field = match query.as_ref() {
+                    LogicalPlan::Projection(list) => operand_field(uncast(list.expr.get(column)?), list.input.schema()).ok()?,
+                    other => other.schema().fields().get(column)?.clone(),
+                };
+                text_of_union(query, column).or_else(computed).or_else(|| SqlType::of_field(&field))
             };
             let types: Vec<SqlType> = union.inputs.iter().filter(|query| !is_constant(query)).map(type_of).collect::<Option<_>>()?;
             let first = *types.first().filter(|first| matches!(first, SqlType::Text | SqlType::Varchar(_)))?;

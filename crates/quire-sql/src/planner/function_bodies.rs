@@ -45,6 +45,7 @@ impl StatementContext {
         for parsed in &mut parsed {
             let Command::Sql(statement) = &mut parsed.command else { continue };
             if let Some(reads) = reads {
+                views_as_now::check_columns(statement, reads, &catalog)?;
                 views_as_now::in_statement(statement, reads, &catalog);
             }
             function_parameters::number(statement, function, &resolver);
@@ -56,7 +57,7 @@ impl StatementContext {
     pub(crate) fn lasting_body(&self, sql: &str, catalog: &Catalog) -> Result<(String, Vec<ViewRead>), SqlError> {
         let (mut texts, mut reads) = (vec![], vec![]);
         for statement in parse::parse(sql).map_err(SqlError::without_place)? {
-            let mut statement = self.resolve(statement).map_err(SqlError::without_place)?;
+            let mut statement = self.resolve_to_keep(statement).map_err(SqlError::without_place)?;
             self.qualify_target(&mut statement, catalog)?;
             for read in view_references::reads(&statement, catalog) {
                 if !reads.contains(&read) {

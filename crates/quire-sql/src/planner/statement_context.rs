@@ -142,16 +142,21 @@ impl StatementContext {
     }
 
     /// The statement with its names resolved, at the current scope.
-    pub(crate) fn resolve(&self, statement: Statement) -> Result<Statement, SqlError> {
-        let path = self.search_path();
-        let catalog = self.cell.get().catalog;
+    pub(crate) fn resolve_to_keep(&self, statement: Statement) -> Result<Statement, SqlError> {
+        let (path, catalog) = (self.search_path(), self.cell.get().catalog);
         let resolver = Resolver { catalog: &catalog, search_path: &path };
         let is_aggregate = |name: &str| self.context.state_ref().read().aggregate_functions().contains_key(name);
-        let mut statement = resolve_names::resolve(statement, &resolver, &|name| self.engine.is_system_table(name), &is_aggregate)?;
+        resolve_names::resolve(statement, &resolver, &|name| self.engine.is_system_table(name), &is_aggregate)
+    }
+
+    /// Likewise of one that is to run now: it has the bodies that functions have now.
+    pub(crate) fn resolve(&self, statement: Statement) -> Result<Statement, SqlError> {
+        let mut statement = self.resolve_to_keep(statement)?;
+        let catalog = self.cell.get().catalog;
         if !catalog.functions.0.is_empty() {
             let role = self.cell.identity()?.current;
             let may_call = |id| catalog.allows(&Need { role, on: RightsTarget::Function(id), any_of: Rights::EXECUTE });
-            inlined_calls::write_out(&mut statement, &resolver, &may_call);
+            inlined_calls::write_out(&mut statement, &Resolver { catalog: &catalog, search_path: &self.search_path() }, &may_call);
         }
         Ok(statement)
     }

@@ -89,10 +89,13 @@ impl Reads {
                 self.check_right(read.id, &catalog)?;
             }
             let Some(table) = catalog.tables.get(&read.id) else {
-                return match catalog.views.get(&read.id) {
-                    Some(view) => Ok(Some(self.cell.plan_view(view, &self.within).await?)),
-                    None => Ok(None),
-                };
+                let Some(view) = catalog.views.get(&read.id) else { return Ok(None) };
+                let whole = self.cell.plan_view(view, &self.within).await?;
+                // It has got more columns since, if any are noted.
+                let Some(rows) = whole.get_logical_plan().filter(|_| !read.columns.is_empty()) else { return Ok(Some(whole)) };
+                let known: Vec<Expr> = rows.schema().columns().into_iter().take(read.columns.len()).map(Expr::Column).collect();
+                let rows = LogicalPlanBuilder::from(rows.into_owned()).project(known)?.build()?;
+                return Ok(Some(Arc::new(ViewTable::new(rows, None)) as Arc<dyn TableProvider>));
             };
             if !table.stands_alone() {
                 self.cell.refuse_policies(table)?;

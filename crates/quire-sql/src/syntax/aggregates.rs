@@ -62,7 +62,9 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
             let message = format!("OVER specified, but {name} is not a window function nor an aggregate function");
             return Err(SqlError::new("42809", message));
         }
-        return Ok(());
+        if !name.starts_with("json") {
+            return Ok(());
+        }
     }
     without_constant_order(call);
     if ["array_agg", "string_agg", "json_agg"].contains(&name.as_str()) {

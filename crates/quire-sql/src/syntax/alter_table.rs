@@ -44,6 +44,11 @@ pub(crate) enum FurtherAction {
         always: Option<bool>,
         options: Box<SequenceOptions>,
     },
+    /// SEQUENCE NAME among the options of an ADD GENERATED, of which the parser knows the rest.
+    NameIdentity {
+        column: Ident,
+        name: Ident,
+    },
     DropIdentity {
         column: Ident,
         if_exists: bool,
@@ -80,7 +85,10 @@ pub(super) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>
     for action in listed(&tokens[begin..]) {
         match parse_action(action)? {
             Some(action) => further.push(action),
-            None => known.push(action),
+            None => {
+                further.extend(named_identity(action));
+                known.push(action);
+            }
         }
     }
     if further.is_empty() {
@@ -96,6 +104,14 @@ pub(super) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>
         false => known_to_parser([&tokens[..begin], &known.join(&comma)].concat())?,
     };
     Ok(Some(FurtherAlteration { known, further }))
+}
+
+fn named_identity(tokens: &[TokenWithSpan]) -> Option<FurtherAction> {
+    let mut reader = Reader { tokens, at: 0 };
+    reader.word("ALTER").then(|| reader.word("COLUMN"))?;
+    let column = reader.ident().ok()?;
+    reader.at = tokens.windows(2).position(|pair| is_word(pair.first(), "SEQUENCE") && is_word(pair.last(), "NAME"))? + 2;
+    Some(FurtherAction::NameIdentity { column, name: reader.name().ok()?.0.last()?.as_ident()?.clone() })
 }
 
 fn known_to_parser(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlError> {

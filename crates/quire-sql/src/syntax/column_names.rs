@@ -108,7 +108,7 @@ pub(crate) fn name_columns(statement: &mut Statement) -> Vec<Option<String>> {
 }
 
 /// The columns that ORDER BY names with their relations.
-fn sorted_columns(query: &Query) -> HashSet<String> {
+pub(super) fn sorted_columns(query: &Query) -> HashSet<String> {
     let mut found = HashSet::new();
     let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = &query.order_by else { return found };
     for key in keys {
@@ -195,7 +195,9 @@ pub(crate) fn complete_aliases(alias: &mut TableAlias, query: &Query) {
 pub(crate) fn name_derived(query: &mut Query) {
     let Some(select) = leading_select(&mut query.body) else { return };
     mark_namesakes(select);
-    let mut seen: HashSet<String> = select.projection.iter().filter(|item| is_named(item)).filter_map(item_name).collect();
+    let is_marked = |item: &SelectItem| matches!(item, SelectItem::ExprWithAlias { alias, .. } if alias.value.contains(MARK));
+    let mut seen: HashSet<String> =
+        select.projection.iter().filter(|item| is_named(item) && !is_marked(item)).filter_map(item_name).collect();
     for (i, item) in select.projection.iter_mut().enumerate() {
         if is_named(item) {
             continue;
@@ -340,6 +342,10 @@ pub(crate) fn named_by(expr: &Expr) -> Option<(String, bool)> {
 }
 
 pub(crate) fn type_name(data_type: &str) -> String {
+    if data_type.starts_with("\"domain:") {
+        // Its name is put in the place of all that.
+        return data_type.trim_end_matches("[]").to_string();
+    }
     let base = data_type.split(['(', '[']).next().unwrap_or(data_type).trim();
     match base {
         "int" | "integer" | "int4" => "int4",

@@ -3,13 +3,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByExpr, OrderByKind, Query, Select, SelectItem, SetExpr};
-use quire_syntax::visit_expressions;
+use quire_syntax::{Visit, visit_expressions};
 
 use crate::SqlError;
 use crate::syntax::ambiguous_names::is_same;
 use crate::syntax::ast::{call, number};
 use crate::syntax::casts::integer_literal;
-use crate::syntax::column_names::{is_column, item_name, marked};
+use crate::syntax::column_names::{is_column, item_name, marked, parts};
 use crate::syntax::expressions::{binary, both, nested, taken};
 use crate::syntax::identifiers::fold;
 
@@ -63,6 +63,12 @@ pub(crate) fn in_sorted_order(query: &mut Query) {
     else {
         return;
     };
+    if select.distinct == Some(ast::Distinct::Distinct) {
+        // Behind DISTINCT it has only the results, and does not know them by their expressions.
+        for sorted in order.iter_mut() {
+            by_position(&mut sorted.expr, &select.projection);
+        }
+    }
     let Select { distinct: Some(ast::Distinct::On(keys)), projection: items, .. } = select.as_mut() else { return };
     let are_one = |one: &Expr, other: &Expr| is_same(meant(one, items), meant(other, items));
     let mut once: Vec<OrderByExpr> = vec![];
@@ -82,6 +88,31 @@ pub(crate) fn in_sorted_order(query: &mut Query) {
         order.extend(open.iter().cloned().map(|expr| OrderByExpr { expr, options: Default::default(), with_fill: None }));
     }
     keys.extend(open);
+}
+
+/// Makes a key the position of an item that is computed alike, if there is one.
+pub(crate) fn by_position(key: &mut Expr, items: &[SelectItem]) -> bool {
+    let is_it = |position: &i32| matches!(at(*position, items), At::Item(SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) if expr == key);
+    let is_computed = !is_column(key) && integer_literal(key).is_none();
+    let found = (1..).take(items.len()).filter(|_| is_computed).find(is_it);
+    found.map(|position| *key = number(position.into())).is_some()
+}
+
+/// The columns that a query, or one within it, groups by, without their relations.
+pub(crate) fn grouped_columns(query: &Query) -> Vec<String> {
+    struct Keys(Vec<String>);
+    impl ast::Visitor for Keys {
+        type Break = ();
+        fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+            if let GroupByExpr::Expressions(keys, _) = &select.group_by {
+                self.0.extend(keys.iter().filter_map(|key| parts(meant(key, &select.projection)).pop()));
+            }
+            ControlFlow::Continue(())
+        }
+    }
+    let mut keys = Keys(vec![]);
+    let _: ControlFlow<()> = query.visit(&mut keys);
+    keys.0
 }
 
 /// What a key stands for, if it is the position or the name of an item.
@@ -124,6 +155,11 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
         }
         rolled_up_once(key);
     }
+    let flat = |key: Expr| match key {
+        Expr::Tuple(parts) if !parts.is_empty() => parts,
+        key => vec![key],
+    };
+    *keys = std::mem::take(keys).into_iter().flat_map(flat).collect();
     without_empty(keys);
     // Without keys the planner makes a group only for an aggregate.
     let is_subquery = |expr: &Expr| match expr {

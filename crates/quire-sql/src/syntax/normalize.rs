@@ -21,6 +21,7 @@ use crate::syntax::casts::{cast_parts, cast_to, integer_literal, type_number, ty
 use crate::syntax::column_names::{self, name_apart, name_derived};
 use crate::syntax::expressions::{null, taken, text_literal};
 use crate::syntax::in_lists::{among_constants, rows_among, whether_among};
+use crate::syntax::sorted_namesakes;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
@@ -72,6 +73,7 @@ impl VisitorMut for Rewriter {
     type Break = SqlError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
+        sorted_namesakes::tell_apart(query);
         with_ties(query);
         if self.within > 0 {
             column_names::name_outer(query);
@@ -124,11 +126,17 @@ impl VisitorMut for Rewriter {
         self.within += 1;
         session_calls::rewrite(expr);
         array_forms::type_nulls(expr);
-        user_calls::gather(expr);
+        if let Err(error) = user_calls::gather(expr) {
+            return ControlFlow::Break(error);
+        }
         // Before somebody takes the name of a part for a column's.
         function_forms::attributes_as_subscripts(expr);
         if let Expr::Cast { expr: inner, data_type, .. } = expr {
             exact_literal(inner, data_type);
+            // The planner takes only columns and constants in a row without ROW.
+            if let Expr::Tuple(items) = inner.as_mut() {
+                **inner = call("row", std::mem::take(items));
+            }
         }
         if let Expr::BinaryOp { op, .. } = expr {
             operator_forms::unqualify(op);
@@ -168,6 +176,11 @@ impl Rewriter {
             }
             SetExpr::SetOperation { left, right, .. } => {
                 name_apart(right);
+                for side in [&mut *left, &mut *right] {
+                    if let SetExpr::Select(select) = side.as_mut() {
+                        subquery_keys::name_apart_in(select);
+                    }
+                }
                 column_names::name_computed(right);
                 self.body(left)?;
                 self.body(right)

@@ -13,6 +13,7 @@ use crate::SqlError;
 use crate::base::errors::syntax_error;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::function_forms::{ALL_ATTRIBUTES, VARIADIC_MARK};
+use crate::syntax::select_into;
 use crate::syntax::words::{at, closing, is, is_word, keyword, word, words};
 use crate::syntax::{
     conflict_target, create_table_as, current_of, merge_actions, overriding, tokens_ddl, tokens_locking, tokens_only, tokens_sequence,
@@ -87,7 +88,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     tokens.drain(i..end - 1);
                 }
             }
-            // GENERATED … AS IDENTITY (SEQUENCE NAME s.t_id_seq …), as dumps have it: the name that it gets by itself.
+            // GENERATED … AS IDENTITY (SEQUENCE NAME s.t_id_seq …), as dumps have it: `alter_table` has taken the name.
             Keyword::SEQUENCE if i > 0 && is(tokens.get(i - 1), &Token::LParen) && is_word(tokens.get(i + 1), "NAME") => {
                 let mut end = i + 3;
                 while is(tokens.get(end), &Token::Period) {
@@ -352,6 +353,7 @@ fn as_select(tokens: &mut Vec<TokenWithSpan>, at_values: usize) {
 fn whole_statement(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let Some(first) = tokens.first() else { return Ok(tokens) };
     let span = first.span;
+    select_into::rewrite(&mut tokens);
     if matches!(keyword(tokens.first()), Keyword::BEGIN | Keyword::START | Keyword::SET) {
         deferrable(&mut tokens);
     }

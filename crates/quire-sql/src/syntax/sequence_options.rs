@@ -175,6 +175,11 @@ impl SequenceOptions {
         Ok(options)
     }
 
+    /// `AS type`, and nothing else.
+    pub(crate) fn of_type(ty: SqlType) -> SequenceOptions {
+        SequenceOptions { ty: Some(ty), ..SequenceOptions::default() }
+    }
+
     /// What the parser read in a column's GENERATED … AS IDENTITY (…).
     pub(crate) fn of_ast(options: &[ast::SequenceOptions]) -> Result<SequenceOptions, SqlError> {
         let mut out = SequenceOptions::default();

@@ -3,10 +3,12 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, ObjectName, ObjectNamePart,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, ObjectName, ObjectNamePart,
 };
 use quire_syntax::{VisitMut, visit_expressions, visit_expressions_mut};
 use quire_types::FunctionId;
+
+use crate::SqlError;
 
 /// Before the id.
 pub(crate) const PREFIX: &str = "function:";
@@ -21,16 +23,20 @@ pub(crate) fn called(name: &ObjectName) -> Option<FunctionId> {
 }
 
 /// Writes an aggregate as a function of the lists that `array_agg` makes of its arguments.
-pub(crate) fn gather(expr: &mut Expr) {
-    let Expr::Function(call) = expr else { return };
+pub(crate) fn gather(expr: &mut Expr) -> Result<(), SqlError> {
+    let Expr::Function(call) = expr else { return Ok(()) };
     let is_aggregate = matches!(call.name.0.as_slice(), [ObjectNamePart::Identifier(id), _] if id.value.ends_with(AGGREGATE));
     if !is_aggregate || called(&call.name).is_none() {
-        return;
+        return Ok(());
     }
     call.name.0.truncate(1);
     let name = std::mem::replace(&mut call.name, ObjectName::from(vec!["array_agg".into()]));
     let parameters = call.parameters.clone();
-    let FunctionArguments::List(list) = &mut call.args else { return };
+    let FunctionArguments::List(list) = &mut call.args else { return Ok(()) };
+    if list.args.len() > 1 && list.duplicate_treatment == Some(DuplicateTreatment::Distinct) {
+        // Each list would lose what is there twice by itself.
+        return Err(SqlError::unsupported("DISTINCT in a user's aggregate of several arguments"));
+    }
     let args = std::mem::take(&mut list.args);
     let gathered = args.into_iter().map(|argument| {
         let mut one = call.clone();
@@ -50,6 +56,7 @@ pub(crate) fn gather(expr: &mut Expr) {
         over: None,
         within_group: vec![],
     });
+    Ok(())
 }
 
 /// Whether an expression calls one.

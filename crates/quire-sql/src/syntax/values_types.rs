@@ -9,6 +9,7 @@ use quire_types::SqlType;
 
 use crate::syntax::ast::call;
 use crate::syntax::casts::{cast, cast_parts, cast_to};
+use crate::syntax::column_names::is_column;
 use crate::syntax::type_names::sql_type;
 
 /// What a row says of its column's type.
@@ -47,6 +48,12 @@ pub(crate) fn agree(values: &mut Values) {
             for (row, _) in values.rows.iter_mut().zip(&said).filter(|(_, said)| **said == Said::Quoted) {
                 row[column] = cast(row[column].clone(), data_type.clone());
             }
+            continue;
+        }
+        // A table's columns are noted with their numbers, too.
+        if values.rows.len() > 1 && values.rows.iter().any(|row| is_column(&row[column])) {
+            let items = values.rows.iter_mut().map(|row| &mut row[column]).filter(|item| !matches!(item, Expr::Value(_)));
+            items.for_each(|item| *item = call("coalesce", vec![item.clone()]));
             continue;
         }
         let Some(first) = said.iter().position(|said| matches!(said, Said::Noted(_))) else { continue };
