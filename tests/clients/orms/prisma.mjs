@@ -20,6 +20,8 @@ function readable(connection) {
   let characters = []
   connection.performIO = async (query) => {
     const result = await performIO.call(connection, query)
+    // A script of several statements has a list of results, which nobody reads.
+    if (Array.isArray(result)) return result
     characters = result.fields.map((field) => field.dataTypeID === CHAR)
     for (const field of result.fields) if ([CHAR, NAME].includes(field.dataTypeID)) field.dataTypeID = TEXT
     return result
@@ -31,22 +33,41 @@ function readable(connection) {
   return connection
 }
 
+// The adapter drops a shadow database before it closes its connections to it, which PostgreSQL refuses.
+function closedFirst(connection) {
+  const { dispose } = connection
+  connection.dispose = async () => {
+    const pool = connection.underlyingDriver()
+    await pool.end()
+    pool.end = async () => {}
+    await dispose.call(connection)
+  }
+  return connection
+}
+
 export default defineConfig({
   schema: 'schema.prisma',
   experimental: { adapter: true },
   engine: 'js',
   async adapter() {
-    const adapter = new PrismaPg({ connectionString: process.env.DATABASE_URL })
-    for (const method of ['connect', 'connectToShadowDb']) {
-      const connect = adapter[method].bind(adapter)
-      adapter[method] = async () => readable(await connect())
-    }
+    // By PGHOST and its kin: a connection string would win over the name of the shadow database.
+    // The engine leaves its pools open, and each command would wait for them.
+    const adapter = new PrismaPg({ allowExitOnIdle: true })
+    const { connect, connectToShadowDb } = adapter
+    adapter.connect = async () => readable(await connect.call(adapter))
+    adapter.connectToShadowDb = async () => closedFirst(readable(await connectToShadowDb.call(adapter)))
     return adapter
   },
 })
 `
 
+// With the client's own engine in the schema, the command line fetches no native query engine.
 const models = (more) => `
+generator client {
+  provider   = "prisma-client-js"
+  engineType = "client"
+}
+
 datasource db {
   provider = "postgresql"
   url      = env("DATABASE_URL")
@@ -79,6 +100,8 @@ model Post {
 }
 `
 
+const MORE = '  rank  Float     @default(1.5)\n  name  String?   @db.Char(10)\n'
+
 function prisma(...words) {
   const env = { ...process.env, DATABASE_URL: `postgresql://${PGUSER}@${PGHOST}:${PGPORT}/${PGDATABASE}`, CHECKPOINT_DISABLE: '1', PRISMA_HIDE_UPDATE_MESSAGE: '1' }
   try {
@@ -96,7 +119,7 @@ await run({
   'db push': () => assert.match(prisma('db', 'push', '--skip-generate'), /now in sync/),
   'db push finds no difference': () => assert.match(prisma('db', 'push', '--skip-generate'), /already in sync/),
   'db push of a change': () => {
-    fs.writeFileSync('schema.prisma', models('  rank  Float     @default(1.5)\n  name  String?   @db.Char(10)\n'))
+    fs.writeFileSync('schema.prisma', models(MORE))
     assert.match(prisma('db', 'push', '--skip-generate'), /now in sync/)
   },
   'db pull gives the same models': () => {
@@ -110,14 +133,21 @@ await run({
   'migrate deploy': () => {
     prisma('db', 'push', '--skip-generate', '--force-reset')
     const script = prisma('migrate', 'diff', '--from-empty', '--to-schema-datamodel', 'schema.prisma', '--script')
-    fs.mkdirSync('migrations/1_init', { recursive: true })
+    fs.mkdirSync('migrations/0001_init', { recursive: true })
     fs.writeFileSync('migrations/migration_lock.toml', 'provider = "postgresql"\n')
-    fs.writeFileSync('migrations/1_init/migration.sql', script)
-    prisma('migrate', 'resolve', '--applied', '1_init')
-    fs.mkdirSync('migrations/2_more')
-    fs.writeFileSync('migrations/2_more/migration.sql', 'ALTER TABLE "User" ADD COLUMN "seen" TIMESTAMP(3);\nCREATE INDEX "seen" ON "User"("seen");\n')
-    assert.match(prisma('migrate', 'deploy'), /2_more/)
+    fs.writeFileSync('migrations/0001_init/migration.sql', script)
+    prisma('migrate', 'resolve', '--applied', '0001_init')
+    fs.mkdirSync('migrations/0002_more')
+    fs.writeFileSync('migrations/0002_more/migration.sql', 'ALTER TABLE "User" ADD COLUMN "seen" TIMESTAMP(3);\nCREATE INDEX "seen" ON "User"("seen");\n')
+    assert.match(prisma('migrate', 'deploy'), /0002_more/)
   },
   'migrate status': () => assert.match(prisma('migrate', 'status'), /up to date/),
   'migrate deploy finds nothing to do': () => assert.match(prisma('migrate', 'deploy'), /No pending migrations/),
+  'migrate dev': () => {
+    fs.writeFileSync('schema.prisma', models(`${MORE}  seen  DateTime?\n  nick  String?\n\n  @@index([seen], map: "seen")\n`))
+    assert.match(prisma('migrate', 'dev', '--skip-generate', '--name', 'nick'), /now in sync/)
+    const made = fs.readdirSync('migrations').find((name) => name.endsWith('_nick'))
+    assert.match(fs.readFileSync(`migrations/${made}/migration.sql`, 'utf8'), /^-- AlterTable\nALTER TABLE "User" ADD COLUMN +"nick" TEXT;\s*$/)
+  },
+  'migrate dev finds nothing to do': () => assert.match(prisma('migrate', 'dev', '--skip-generate'), /Already in sync/),
 })
