@@ -140,6 +140,10 @@ fn answers(theirs: &Answer, ours: &Answer, ordered: bool) -> Option<Difference> 
         their_row.iter().zip(our_row.iter()).zip(their_columns).all(|((theirs, ours), column)| same_value(theirs, ours, column))
     };
     if !their_rows.iter().zip(&our_rows).all(same) {
+        // `1 day` and `24:00:00` are equal, so either may come first.
+        if ordered && their_columns.iter().any(|column| column.oid == INTERVAL) && spelled_alike(theirs) == spelled_alike(ours) {
+            return answers(theirs, ours, false);
+        }
         return Some(Difference::new(Kind::WrongRows, ""));
     }
     if theirs.tag != ours.tag {
@@ -155,6 +159,16 @@ fn answers(theirs: &Answer, ours: &Answer, ordered: bool) -> Option<Difference> 
 
 const FLOATS: [u32; 2] = [700, 701];
 const NUMERIC: u32 = 1700;
+const INTERVAL: u32 = 1186;
+
+/// The rows with one spelling for the intervals of the tables that are equal.
+fn spelled_alike(answer: &Answer) -> Vec<Vec<Option<&str>>> {
+    answer
+        .rows
+        .iter()
+        .map(|row| row.iter().map(|value| value.as_deref().map(|value| if value == "24:00:00" { "1 day" } else { value })).collect())
+        .collect()
+}
 
 /// Values that [`same_value`] takes for equal come together.
 fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {

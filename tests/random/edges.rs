@@ -245,7 +245,8 @@ const TEXT: Forms = &[
     "substr({text}, {int}, {few})",
     "substring({text} FROM {few} FOR {few})",
     "left({text}, {int})",
-    "right({text}, {int})",
+    // PostgreSQL overflows when it negates the least integer.
+    "right({text}, nullif({int}, -2147483648))",
     "lpad({text}, {few}, {text})",
     "rpad({text}, 7, {text})",
     "split_part({text}, ',', {few})",

@@ -129,7 +129,7 @@ fn told(case: &Case, tables: &[Table], judgement: &Judgement, seed: &str) -> Str
     lines.join("\n")
 }
 
-fn shown(outcome: &Outcome) -> String {
+pub(crate) fn shown(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Answer(answer) => rows(answer),
         Outcome::Refused(report) => format!("{} {}", report.code, report.message),

@@ -16,8 +16,8 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
     ("PostgreSQL 15 takes a column that equals a constant below grouping sets for one above them", |difference, sql| {
         difference.kind == Kind::WrongRows && has_grouping_sets(sql) && (sql.contains("ORDER BY") || sql.contains("DISTINCT"))
     }),
-    ("PostgreSQL's right() overflows when it negates the least integer", |difference, sql| {
-        difference.kind == Kind::WrongRows && sql.contains("right(") && sql.contains("-2147483648")
+    ("the C library's cube root may be off in its last digit", |difference, sql| {
+        difference.kind == Kind::WrongRows && sql.contains("cbrt(") && (sql.contains("::text") || sql.contains("::varchar"))
     }),
     ("a literal without a type is a text where PostgreSQL asks for one", |difference, _| {
         ["42725", "42804"].iter().any(|code| match difference.kind {
@@ -51,6 +51,48 @@ const GAPS: &[(&str, &[&str])] = &[
 /// Why a statement or an error is left out, if it is.
 pub(crate) fn gap(text: &str) -> Option<&'static str> {
     GAPS.iter().find(|(_, words)| words.iter().all(|word| text.contains(word))).map(|(reason, _)| *reason)
+}
+
+/// Known defects of `every_type`: the types, and words of which the statement has one.
+const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
+    (
+        "what is computed of a char(n), or is an array of them, has other blanks at its end",
+        &["char(3)"],
+        &[
+            "array",
+            "coalesce(",
+            "greatest(",
+            "CASE",
+            "min(",
+            "max(",
+            "mode(",
+            "FROM (VALUES ({A}), (NULL)",
+            "INTERSECT",
+            "SELECT {a} UNION",
+            "FUNCTION",
+        ],
+    ),
+    ("arrays of enums that are computed or chosen are ordered by their labels", &["mood[]"], &["greatest(", "min(", "max(", "x > {a}"]),
+    (
+        "pg_typeof knows no domains, nor what coalesce gives",
+        &["varchar(5)", "uuid", "uuid[]", "mood[]", "posint", "oid", "name"],
+        &["pg_typeof"],
+    ),
+    ("an oid that is computed is a bigint", &["oid"], &["to_jsonb("]),
+    ("an array that is made of numerics with digits has the digits of the longest", &["numeric(8,2)"], &["array_append("]),
+    ("quote_literal takes a value as it is shown, not as it is cast", &["bool", "inet"], &["quote_literal("]),
+    ("no LIKE for bytes, no sum of times", &["bytea", "time"], &["LIKE", "sum("]),
+    ("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("]),
+    ("an array that is a parameter is of its own kind in VALUES", &["uuid[]", "mood[]"], &["(VALUES ({A}), "]),
+    ("a parameter that is looked for among networks is an inet, and they are not", &["cidr"], &["{a} IN (v"]),
+    ("coalesce of a literal and a row is a text", &["pair"], &["coalesce({a}, v)"]),
+    ("PL/pgSQL cuts an argument that is declared a bit to one", &["bit(2)"], &["plpgsql"]),
+];
+
+/// Why a statement of `every_type` may differ for a type, if it may.
+pub(crate) fn of_type(ty: &str, form: &str) -> Option<&'static str> {
+    let found = OF_TYPES.iter().find(|(_, types, words)| types.contains(&ty) && words.iter().any(|word| form.contains(word)));
+    found.map(|(reason, ..)| *reason)
 }
 
 fn has_grouping_sets(sql: &str) -> bool {

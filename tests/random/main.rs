@@ -6,7 +6,7 @@
 //!     QUIRE_RANDOM_GAPS=1      also those that run into defects which `known` lists
 //!
 //! Without them, a short run of fixed seeds. There are three tests: queries over many rows, sequences that change rows, and expressions
-//! over the ends of what types hold, whose errors count too.
+//! over the ends of what types hold, whose errors count too. A fourth, `every_type`, draws nothing: it has fixed statements for all types.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
@@ -17,6 +17,7 @@ mod case;
 mod changes;
 mod compare;
 mod edges;
+mod every_type;
 mod expressions;
 mod findings;
 mod forms;
@@ -78,6 +79,11 @@ async fn changes() -> Result<()> {
 #[tokio::test]
 async fn expressions() -> Result<()> {
     run(Family::Expressions, 3000).await
+}
+
+#[tokio::test]
+async fn every_type() -> Result<()> {
+    every_type::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none()).await
 }
 
 /// Runs so many statements, unless told otherwise.

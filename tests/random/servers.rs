@@ -79,6 +79,12 @@ impl Servers {
         Ok(())
     }
 
+    /// Runs what must not fail, on Quire and where PostgreSQL's answers come from.
+    pub(crate) async fn on_both(&mut self, sql: &str) -> Result<()> {
+        run(&mut self.theirs, sql).await.with_context(|| format!("PostgreSQL: {sql}"))?;
+        run(&mut self.ours, sql).await.with_context(|| format!("Quire: {sql}")).map(drop)
+    }
+
     async fn everywhere(&mut self, sql: &str, otherwise: &str) -> Result<()> {
         run(&mut self.theirs, sql).await.with_context(|| format!("PostgreSQL: {sql}"))?;
         run(&mut self.otherwise, otherwise).await?;

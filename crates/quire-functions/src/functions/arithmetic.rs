@@ -196,6 +196,23 @@ fn refuse_infinities(out: &ArrayRef, left: &ArrayRef, right: &ArrayRef) -> Resul
     }
 }
 
+/// A product or quotient of floats may be zero only when an operand is, or is infinite.
+fn without_underflow(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
+    let out = checked(call, kernel)?;
+    macro_rules! has_one {
+        ($t:ty) => {{
+            let [values, left, right] = [&out, &call.arrays[0], &call.arrays[1]].map(|array| array.as_primitive::<$t>().values());
+            (0..values.len()).any(|i| values[i] == 0.0 && left[i] != 0.0 && right[i] != 0.0 && right[i].is_finite() && out.is_valid(i))
+        }};
+    }
+    let has_one = match out.data_type() {
+        DataType::Float64 => has_one!(Float64Type),
+        DataType::Float32 => has_one!(Float32Type),
+        _ => false,
+    };
+    if has_one { Err(sql_error(SqlError::new("22003", "value out of range: underflow"))) } else { Ok(out) }
+}
+
 fn multiply(call: &Call) -> Result<ArrayRef> {
     if let DataType::Decimal128(precision, scale) = call.returns.data_type() {
         let excess = |l: i8, r: i8| power_of_ten((l + r - *scale) as u32);
@@ -203,7 +220,7 @@ fn multiply(call: &Call) -> Result<ArrayRef> {
             rounded(i256::from_i128(l).checked_mul(i256::from_i128(r))?, excess(ls, rs)?)
         });
     }
-    checked(call, numeric::mul)
+    without_underflow(call, numeric::mul)
 }
 
 fn divide(call: &Call) -> Result<ArrayRef> {
@@ -233,7 +250,7 @@ fn divide(call: &Call) -> Result<ArrayRef> {
             if (0..divisors.len()).any(is_refused) {
                 return Err(division_by_zero());
             }
-            checked(call, numeric::div)
+            without_underflow(call, numeric::div)
         }
         DataType::Float32 => {
             let (divided, divisors) = (left.as_primitive::<Float32Type>(), right.as_primitive::<Float32Type>());
@@ -241,7 +258,7 @@ fn divide(call: &Call) -> Result<ArrayRef> {
             if (0..divisors.len()).any(is_refused) {
                 return Err(division_by_zero());
             }
-            checked(call, numeric::div)
+            without_underflow(call, numeric::div)
         }
         ty => numeric::div(left, right).map_err(|e| match e {
             arrow::error::ArrowError::DivideByZero => division_by_zero(),

@@ -9,10 +9,10 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
-use quire_types::{SqlType, is_range, range_bytes};
+use quire_types::{SqlType, is_range};
 
 use super::arrays::{Made, gathered, item_of, list_and_value, list_as, list_then_item, lists_alike, meet, result_item, values_as, whole};
-use super::canonical::canonical_array;
+use super::canonical::{as_compared, canonical_array};
 use super::column_builders::{bools, int4s};
 use super::constant_sets::with_constant;
 use super::enums::{lists_of_places, places_of};
@@ -45,18 +45,10 @@ pub(super) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Items as Arrow compares them: of ranges their bytes.
-fn comparable(items: &ArrayRef) -> ArrayRef {
-    match is_range(items.data_type()).then(|| range_bytes(&canonical_array(items))).flatten() {
-        Some(bytes) => Arc::new(bytes),
-        None => items.clone(),
-    }
-}
-
 /// Which items of a row's list are the row's value, NULL being equal to NULL.
 fn matches(list: &ListArray, value: &ArrayRef, row: usize) -> Result<BooleanArray> {
-    let one = comparable(&value.slice(row, 1));
-    Ok(not_distinct(&comparable(&list.value(row)), &arrow::array::Scalar::new(one))?)
+    let one = as_compared(&value.slice(row, 1))?;
+    Ok(not_distinct(&as_compared(&list.value(row))?, &arrow::array::Scalar::new(one))?)
 }
 
 /// 0A000 for an array of several dimensions; else the number of its first item.
@@ -175,7 +167,7 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
             out.push(Ok(None));
             continue;
         }
-        let (items, wanted) = (comparable(&one.value(row)), comparable(&other.value(row)));
+        let (items, wanted) = (as_compared(&one.value(row))?, as_compared(&other.value(row))?);
         let mut answer = !any;
         for i in 0..wanted.len() {
             let found = wanted.is_valid(i) && {
@@ -234,8 +226,8 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
             out.push(Ok(None));
             continue;
         }
-        let items = comparable(&lists.value(row));
-        let one = arrow::array::Scalar::new(comparable(&value.slice(row, 1)));
+        let items = as_compared(&lists.value(row))?;
+        let one = arrow::array::Scalar::new(as_compared(&value.slice(row, 1))?);
         let truths = match call.text(0).value(row) {
             "=" => cmp::eq(&one, &items)?,
             "<>" => cmp::neq(&one, &items)?,

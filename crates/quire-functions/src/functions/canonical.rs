@@ -9,14 +9,15 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, LargeBinaryBuilder, PrimitiveArray};
-use arrow::datatypes::{DataType, Float32Type, Float64Type};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, LargeBinaryBuilder, ListArray, PrimitiveArray};
+use arrow::datatypes::{DataType, Field, Float32Type, Float64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
-use quire_types::{SqlType, range_bytes, range_column};
+use quire_types::{SqlType, is_range, range_bytes, range_column};
 
 use super::exact::is_exact;
+use super::intervals::lengths;
 use crate::values::{exact, ranges};
 
 /// The function's name.
@@ -82,6 +83,22 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
             None => array.clone(),
         },
     }
+}
+
+/// Values as Arrow has to compare them: intervals by their lengths, ranges by their bytes, and so the items of arrays.
+pub fn as_compared(array: &ArrayRef) -> Result<ArrayRef> {
+    Ok(match array.data_type() {
+        DataType::Interval(_) => lengths(array)?,
+        DataType::List(_) => {
+            let (_, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
+            let items = as_compared(&items)?;
+            Arc::new(ListArray::try_new(Field::new_list_field(items.data_type().clone(), true).into(), offsets, items, nulls)?)
+        }
+        ty => {
+            let array = canonical_array(array);
+            is_range(ty).then(|| range_bytes(&array)).flatten().map_or(array.clone(), |bytes| Arc::new(bytes))
+        }
+    })
 }
 
 /// The array with `one` in the place of each value, unless none `differs` from it.

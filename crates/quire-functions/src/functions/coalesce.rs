@@ -19,12 +19,11 @@ use datafusion::logical_expr::{
 use quire_types::SqlType;
 
 use super::call_name::call_name;
-use super::canonical::{canonical_array, has_twins};
+use super::canonical::{as_compared, has_twins};
 use super::cast::udf as cast_udf;
 use super::clock::home_of;
 use super::compared_keys::compared_keys;
 use super::exact::{exact, is_exact};
-use super::intervals::lengths;
 use super::jsonb::as_document;
 use super::native::sql_error;
 use crate::SqlError;
@@ -49,10 +48,20 @@ fn types_of(fields: &[FieldRef]) -> Vec<DataType> {
     fields.iter().map(|field| field.data_type().clone()).collect()
 }
 
-/// The type of arrays, ranges or network addresses that have nothing beside them but literals, which are of that type then. The planner has no cast for them.
+/// The type of truths, bytes, arrays, intervals, ranges or network addresses that have nothing beside them but literals, which are of that type then. The planner has no cast for them.
 fn only_beside_literals(given: &[DataType]) -> Option<DataType> {
     let mut types = given.iter().filter(|ty| !matches!(ty, DataType::Utf8 | DataType::Null));
-    let first = types.next().filter(|ty| matches!(ty, DataType::List(_) | DataType::FixedSizeBinary(_) | DataType::Struct(_)))?;
+    let first = types.next().filter(|ty| {
+        matches!(
+            ty,
+            DataType::Boolean
+                | DataType::BinaryView
+                | DataType::List(_)
+                | DataType::Interval(_)
+                | DataType::FixedSizeBinary(_)
+                | DataType::Struct(_)
+        )
+    })?;
     types.all(|ty| ty == first).then(|| first.clone())
 }
 
@@ -97,7 +106,7 @@ impl ScalarUDFImpl for Choosing {
         if let Some(number) = mixed(&types_of(args.arg_fields)) {
             return Ok(Arc::new(Field::new(self.name(), number, true)));
         }
-        if let Some(ty @ DataType::FixedSizeBinary(_)) = only_beside_literals(&types_of(args.arg_fields)) {
+        if let Some(ty @ (DataType::FixedSizeBinary(_) | DataType::Struct(_))) = only_beside_literals(&types_of(args.arg_fields)) {
             return Ok(Arc::new(Field::new(self.name(), ty, true)));
         }
         let document = document_among(args.arg_fields.iter().map(|field| field.as_ref()));
@@ -216,10 +225,9 @@ fn has_own_order(ty: &DataType) -> bool {
 
 /// What compares as the values do.
 fn keys(values: &ArrayRef, document: Option<SqlType>) -> Result<ArrayRef> {
-    match (document, values.data_type()) {
-        (Some(ty), _) => Ok(compared_keys(&cast(values, &DataType::Utf8View)?, ty)),
-        (None, DataType::Interval(_)) => lengths(values),
-        _ => Ok(canonical_array(values)),
+    match document {
+        Some(ty) => Ok(compared_keys(&cast(values, &DataType::Utf8View)?, ty)),
+        None => as_compared(values),
     }
 }
 

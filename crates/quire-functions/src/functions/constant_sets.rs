@@ -40,6 +40,10 @@ pub(super) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
         return Ok(None);
     }
     let (_, field) = value.to_field(info.schema().as_ref())?;
+    // Those that are equal may have different fields.
+    if matches!(field.data_type(), DataType::Interval(_)) {
+        return Ok(None);
+    }
     let home = home_of(info.config_options());
     let Some(items) = items_for(array, &field, &home) else { return Ok(None) };
     let Some(op) = op.try_as_str().flatten() else { return Ok(None) };

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Int32Array, ListArray, StringViewArray};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewArray, new_empty_array};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result;
@@ -13,6 +13,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF, lit};
 use quire_types::{SqlType, TypeId};
 
+use super::arrays::arrays_of;
 use super::column_builders::int4s;
 use super::native::{Call, sql_error};
 use super::overloads::{Function, Gives, Kind, form, variadic};
@@ -20,6 +21,7 @@ use crate::SqlError;
 use crate::values::Home;
 
 const PLACE: &str = "quire_enum_place";
+const PLACES: &str = "quire_enum_places";
 /// The function's name. It gives an array of its argument's type.
 pub const ENUM_RANGE: &str = "enum_range";
 
@@ -39,17 +41,24 @@ pub(super) fn place() -> ScalarUDF {
     Function::udf(PLACE, vec![form(&[Kind::Any, Kind::Text], Gives::Is(Kind::Int4), places)])
 }
 
-/// Where a value stands in its type.
+/// Where a value stands in its type, or the items of an array do.
 pub fn enum_place(value: Expr, ty: SqlType) -> Expr {
-    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(place()), vec![value, lit(ty.name())]))
+    let (function, ty) = match ty.element() {
+        Some(item) => (Function::udf(PLACES, vec![form(&[Kind::Array, Kind::Text], Gives::List(Kind::Int4), places)]), item),
+        None => (place(), ty),
+    };
+    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), vec![value, lit(ty.name())]))
 }
 
 fn places(call: &Call) -> Result<ArrayRef> {
     if call.rows == 0 {
-        return Ok(Arc::new(Int32Array::from(Vec::<i32>::new())));
+        return Ok(new_empty_array(call.returns.data_type()));
     }
     let ty = call.text(1).iter().flatten().next().and_then(SqlType::parse_name);
     let Some(SqlType::Enum(id)) = ty else { return Err(DataFusionError::Internal("the type of an enum is a constant".into())) };
+    if call.arrays[0].as_list_opt::<i32>().is_some() {
+        return Ok(Arc::new(lists_of_places(&arrays_of(&call.arrays[0])?.lists, id, call.home)?));
+    }
     places_of(&call.arrays[0], id, call.home)
 }
 

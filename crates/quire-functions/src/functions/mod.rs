@@ -22,7 +22,7 @@ mod cast;
 pub use cast::{CAST, cast_scalar, udf as cast_udf, written_scale};
 
 mod canonical;
-pub use canonical::{CANONICAL, canonical, canonical_array, has_twins, shows_digits};
+pub use canonical::{CANONICAL, as_compared, canonical, canonical_array, has_twins, shows_digits};
 
 mod arithmetic;
 pub use arithmetic::common;

@@ -1,13 +1,14 @@
 //! Ordered-set aggregates, as functions of the array of their values in order: `percentile_cont`, `percentile_disc`, `mode`.
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray};
-use arrow::compute::{interleave, kernels::cmp::not_distinct};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, make_comparator};
+use arrow::compute::{SortOptions, interleave};
 use arrow::datatypes::{DataType, Field, Float64Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::SqlType;
 
 use super::arrays::{arrays_of, values_as};
+use super::canonical::as_compared;
 use super::column_builders::float8s;
 use super::native::{Call, plain, sql_error};
 use super::overloads::{Function, Gives, Kind, form};
@@ -87,6 +88,8 @@ fn discrete(call: &Call) -> Result<ArrayRef> {
 
 fn mode(call: &Call) -> Result<ArrayRef> {
     let lists = &arrays_of(&call.arrays[0])?.lists;
+    let values = as_compared(lists.values())?;
+    let compare = make_comparator(&values, &values, SortOptions::default())?;
     let mut picks = vec![];
     for row in call.each_row() {
         let row = row?;
@@ -94,10 +97,7 @@ fn mode(call: &Call) -> Result<ArrayRef> {
         let (mut best, mut best_length) = (None, 0);
         let mut run = 0;
         for (i, place) in places.iter().enumerate() {
-            let same = i > 0 && {
-                let (one, other) = (lists.values().slice(places[i - 1], 1), lists.values().slice(*place, 1));
-                not_distinct(&one, &other)?.value(0)
-            };
+            let same = i > 0 && compare(places[i - 1], *place).is_eq();
             run = if same { run + 1 } else { 1 };
             if run > best_length {
                 (best, best_length) = (Some(*place), run);

@@ -25,6 +25,10 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ho
     if *array.data_type() == DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
     }
+    // Ranges that were a result say in which zone they are shown.
+    if let Some(ranges) = quire_types::range_bytes(&array).filter(|_| SqlType::of_arrow(array.data_type()) == Some(to.ty)) {
+        return Ok(quire_types::range_column(to.ty, ranges));
+    }
     let is_text = matches!(array.data_type(), DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Dictionary(_, _));
     if SqlType::of_rows(from).is_some() {
         return of_rows(&array, from, to, table, home);

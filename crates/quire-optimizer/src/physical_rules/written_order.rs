@@ -2,15 +2,20 @@
 //!
 //! To learn whether rows have an order it works out the range of each part of a key. That of a function has no type, cannot be compared, and
 //! the rows count as unsorted even behind a sort by this very key. Here an order holds if it is written as it is asked for.
+//!
+//! And it leaves out a sort by what is constant, and then forgets that it is. Rows that are not known to have their order are sorted here,
+//! and those that are not known to be divided by an operator's keys are divided.
 
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_expr::LexRequirement;
+use datafusion::physical_expr::{Distribution, LexRequirement, Partitioning};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::sanity_checker::check_plan_sanity;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
 /// The rule, in the place of `SanityCheckPlan`.
@@ -19,11 +24,13 @@ pub(super) struct WrittenOrder;
 
 impl PhysicalOptimizerRule for WrittenOrder {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        plan.apply(|node| match check_plan_sanity(node, &config.optimizer) {
-            Err(error) if !error.message().contains("does not satisfy order requirements") || !has_its_orders(node)? => Err(error),
-            _ => Ok(TreeNodeRecursion::Continue),
+        let checked = plan.transform_up(|node| match check_plan_sanity(&node, &config.optimizer) {
+            Ok(()) => Ok(Transformed::no(node)),
+            Err(error) if error.message().contains("does not satisfy order requirements") => with_its_orders(node),
+            Err(error) if error.message().contains("does not satisfy distribution requirements") => divided(node).ok_or(error)?,
+            Err(error) => Err(error),
         })?;
-        Ok(plan)
+        Ok(checked.data)
     }
 
     fn name(&self) -> &str {
@@ -35,14 +42,29 @@ impl PhysicalOptimizerRule for WrittenOrder {
     }
 }
 
-fn has_its_orders(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
-    for (input, wanted) in node.children().into_iter().zip(node.required_input_ordering()) {
-        let Some(wanted) = wanted.map(|wanted| wanted.into_single()) else { continue };
-        if !is_written(input, &wanted) && !input.equivalence_properties().ordering_satisfy_requirement(wanted)? {
-            return Ok(false);
+/// `None` of an operator that has several inputs, or wants no keys.
+fn divided(node: Arc<dyn ExecutionPlan>) -> Option<Result<Transformed<Arc<dyn ExecutionPlan>>>> {
+    let wanted = node.input_distribution_requirements();
+    let wanted: Vec<&Distribution> = wanted.per_child_distributions().collect();
+    let [Distribution::KeyPartitioned(keys)] = wanted.as_slice() else { return None };
+    let changed = node.map_children(|input| {
+        let parts = Partitioning::Hash(keys.clone(), input.output_partitioning().partition_count());
+        let divided: Arc<dyn ExecutionPlan> = Arc::new(RepartitionExec::try_new(input, parts)?.with_preserve_order());
+        Ok(Transformed::yes(divided))
+    });
+    Some(changed.and_then(|node| node.transform_data(with_its_orders)))
+}
+
+fn with_its_orders(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    let mut orders = node.required_input_ordering().into_iter();
+    node.map_children(|input| {
+        let Some(wanted) = orders.next().flatten().map(|wanted| wanted.into_single()) else { return Ok(Transformed::no(input)) };
+        if is_written(&input, &wanted) || input.equivalence_properties().ordering_satisfy_requirement(wanted.clone())? {
+            return Ok(Transformed::no(input));
         }
-    }
-    Ok(true)
+        let sorted: Arc<dyn ExecutionPlan> = Arc::new(SortExec::new(wanted.into(), input).with_preserve_partitioning(true));
+        Ok(Transformed::yes(sorted))
+    })
 }
 
 fn is_written(input: &Arc<dyn ExecutionPlan>, wanted: &LexRequirement) -> bool {

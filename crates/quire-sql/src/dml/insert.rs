@@ -24,11 +24,10 @@ use crate::names::resolver::Resolver;
 use crate::names::updatable_views::ChangedRelation;
 use crate::planner::domain_checks::DomainChecks;
 use crate::planner::query::{self, Query};
-use crate::planner::row_expressions::logical;
+use crate::planner::row_expressions::resolved;
 use crate::planner::statement_context::StatementContext;
-use crate::planner::{enum_order, time_zone_casts};
 use crate::syntax::ast::has_subquery;
-use crate::syntax::inserted_values::{rows_as_selects, values_of_column};
+use crate::syntax::inserted_values::{of_one_type, rows_as_selects, values_of_column};
 use crate::syntax::{overriding, planner_form};
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_events::Operation;
@@ -109,6 +108,9 @@ impl StatementContext {
             targets.truncate(rows.num_columns());
             let rows = self.complete(&put.relation.table, &put.relation.places(&targets)?, &rows).await?;
             return self.put(put, in_batches(&rows), transaction).await;
+        }
+        if let SetExpr::Values(rows) = source.body.as_mut() {
+            targets.iter().enumerate().for_each(|(position, &target)| of_one_type(rows, position, shown.columns[target].ty));
         }
         let query = query::plan_source(&self.context, Statement::Query(source)).await?;
         let given = query.columns.len();
@@ -379,9 +381,7 @@ impl StatementContext {
         let schema = DFSchema::try_from(table.arrow_schema().as_ref().clone()).map_err(datafusion_error)?;
         for constraint in &table.constraints {
             if let ConstraintKind::Check(sql) = &constraint.kind {
-                let logical = logical(&state, planner_form::prepare_sql_expression(sql)?, &schema)?;
-                let logical = enum_order::apply_to(logical, &schema, &state).map_err(datafusion_error)?;
-                let logical = time_zone_casts::coerced(logical, &schema, state.config_options()).map_err(datafusion_error)?;
+                let logical = resolved(&state, planner_form::prepare_sql_expression(sql)?, &schema)?;
                 let expr = state.create_physical_expr(logical, &schema).map_err(datafusion_error)?;
                 let ty = expr.data_type(schema.as_arrow()).map_err(datafusion_error)?;
                 if ty != arrow::datatypes::DataType::Boolean {

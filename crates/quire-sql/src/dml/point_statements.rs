@@ -264,7 +264,8 @@ impl Literal {
                     // Too long is an error, or in a comparison no match: not for here.
                     SqlType::Varchar(Some(n)) | SqlType::Char(n) if text.chars().count() > n as usize => None,
                     // Read in the session's time zone, at its time, or by its settings.
-                    SqlType::Timestamptz => None,
+                    SqlType::Timestamptz | SqlType::Timetz => None,
+                    _ if ty.range_over().is_some() && is_of_session(ty) => None,
                     SqlType::Timestamp | SqlType::Date | SqlType::Time if is_relative(text) => None,
                     SqlType::Interval if text.contains('-') => None,
                     _ => Some(Literal::Text(text.clone())),
@@ -292,7 +293,8 @@ impl Literal {
 
 /// Whether a session has a say in what text is as a value of the type.
 fn is_of_session(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Timestamptz | SqlType::Timestamp | SqlType::Date | SqlType::Time | SqlType::Interval)
+    let ty = ty.range_over().map_or(ty, |over| over.element());
+    matches!(ty, SqlType::Timestamptz | SqlType::Timestamp | SqlType::Date | SqlType::Time | SqlType::Timetz | SqlType::Interval)
 }
 
 fn is_number(ty: SqlType) -> bool {

@@ -264,14 +264,14 @@ pub(crate) fn distance(given: Given, wanted: FunctionType) -> Option<u32> {
     let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_));
     match (ty, wanted_ty) {
         (from, to) if is_text(from) && is_text(to) => Some(if to == SqlType::Text { 4 } else { 5 }),
-        (SqlType::Citext, to) if is_text(to) => Some(5),
+        (SqlType::Citext | SqlType::Name | SqlType::QuotedChar, to) if is_text(to) => Some(5),
         (SqlType::Date, SqlType::Timestamptz) | (SqlType::Timestamp, SqlType::Timestamptz) => Some(4),
         (SqlType::Date, SqlType::Timestamp) | (SqlType::Time, SqlType::Interval | SqlType::Timetz) => Some(5),
         (SqlType::Cidr, SqlType::Inet) | (SqlType::Bit(_), SqlType::Varbit(_)) => Some(5),
         (SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Oid, SqlType::Reg(_)) => Some(5),
         (from, SqlType::Reg(_)) if is_text(from) || from == SqlType::Name => Some(5),
         // An `oid` is a bigint here.
-        (SqlType::Reg(_), SqlType::Int8) => Some(5),
+        (SqlType::Reg(_) | SqlType::Oid, SqlType::Int8) => Some(5),
         (SqlType::Reg(_), to) if is_text(to) => Some(6),
         // Rows fit where any row does.
         (SqlType::Composite(_), SqlType::Composite(TypeId::RECORD)) => Some(5),

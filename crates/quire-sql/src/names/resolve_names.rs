@@ -217,6 +217,10 @@ impl<'a> Names<'a> {
                 Ok(())
             }
             TableFactor::Table { args: Some(_), .. } | TableFactor::Function { .. } => {
+                if let TableFactor::Table { alias: Some(alias), .. } | TableFactor::Function { alias: Some(alias), .. } = factor {
+                    let mut types = alias.columns.iter_mut().filter_map(|column| column.data_type.as_mut());
+                    types.try_for_each(|ty| user_types::resolve(ty, &self.resolver()))?;
+                }
                 function_relations::write_out(factor, &self.resolver())?;
                 let (TableFactor::Table { name, .. } | TableFactor::Function { name, .. }) = factor else { return Ok(()) };
                 without_system_schema(name);

@@ -12,10 +12,12 @@ use quire_functions::functions::TYPED_ROW;
 use quire_functions::quoted;
 use quire_types::{SqlType, TableDef};
 
+use crate::base::result::WireType;
 use crate::postgres::signatures;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
+use crate::syntax::named_arguments::document_argument;
 use crate::syntax::type_names;
 use crate::syntax::user_calls::called;
 use crate::values::Home;
@@ -406,10 +408,11 @@ impl Printer<'_> {
             }
         }
         let known: Vec<Option<SqlType>> = args.iter().map(|arg| if let Ty::Of(ty) = arg.ty { Some(ty) } else { None }).collect();
+        let taken = |at: usize| document_argument(&name, at).map(WireType::stored).or_else(|| signatures::argument(&name, &known, at));
         for (at, arg) in args.iter_mut().enumerate().filter(|(_, arg)| arg.ty == Ty::Literal) {
             if let Some(ty) = type_of_literal(&name, at, list.args.len()) {
                 *arg = self.cast(arg, ty, Ty::Other);
-            } else if let Some(ty) = signatures::argument(&name, &known, at).filter(|ty| *ty != SqlType::Text) {
+            } else if let Some(ty) = taken(at).filter(|ty| *ty != SqlType::Text) {
                 *arg = self.coerced(arg, ty);
             } else if is_users && let Some(constant) = arg.text.strip_suffix("::text") {
                 // What the function takes is not known here: who reads the definition finds out again.

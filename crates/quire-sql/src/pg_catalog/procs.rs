@@ -102,7 +102,7 @@ pub(super) fn arguments(catalog: &Catalog, oid: i64) -> Option<String> {
 /// `pg_get_function_identity_arguments`.
 pub(super) fn identity(catalog: &Catalog, oid: i64) -> Option<String> {
     let function = FUNCTIONS.get(&oid)?;
-    let inputs = function.arguments.iter().filter(|a| a.mode != "t" && (a.mode != "o" || function.is_procedure));
+    let inputs = function.arguments.iter().filter(|a| a.mode != "t");
     Some(shown(catalog, &inputs.collect::<Vec<_>>(), true))
 }
 

@@ -201,7 +201,7 @@ pub(super) fn arguments(seen: &Seen<'_>, oid: i64) -> Option<String> {
 /// `pg_get_function_identity_arguments`.
 pub(super) fn identity(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid)?;
-    let is_shown = |argument: &&ArgumentDef| argument.mode.is_given() || argument.mode == ArgumentMode::Out && function.is_procedure();
+    let is_shown = |argument: &&ArgumentDef| argument.mode != ArgumentMode::Table;
     Some(shown(seen, &function.arguments.iter().filter(is_shown).collect::<Vec<_>>(), true, false))
 }
 

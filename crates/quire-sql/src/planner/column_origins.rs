@@ -42,6 +42,9 @@ pub(crate) fn wire_type_of(plan: &LogicalPlan, column: usize) -> Option<WireType
         Expr::ScalarFunction(call) if ["coalesce", "greatest", "least"].contains(&call.func.name()) => {
             chosen_type(call.args.iter().collect(), input).or_else(|| row_type(expr, call, input)).map(WireType::of)
         }
+        Expr::ScalarFunction(call) if call.func.name() == "nullif" => {
+            chosen_type(call.args.iter().take(1).collect(), input).filter(|ty| !matches!(ty, SqlType::Varchar(_))).map(WireType::of)
+        }
         function @ Expr::ScalarFunction(call) => {
             noted_array(call, input).map(WireType::Array).or_else(|| row_type(function, call, input).map(WireType::of))
         }
@@ -107,6 +110,9 @@ fn noted_array(call: &ScalarFunction, input: &DFSchema) -> Option<SqlType> {
         (CAST, [_, Expr::Literal(name, _)]) => SqlType::parse_name(name.try_as_str().flatten()?.strip_suffix("[]")?).filter(is_noted),
         (ENUM_RANGE | "make_array", args) => {
             args.iter().find_map(|arg| SqlType::of_field(operand_field(arg, input).ok()?.as_ref()).filter(is_noted))
+        }
+        ("array_append" | "array_prepend" | "array_cat" | "array_remove" | "array_replace" | "trim_array", args) => {
+            args.iter().find_map(|arg| SqlType::of_field(operand_field(arg, input).ok()?.as_ref())?.element().filter(is_noted))
         }
         (STACKED | LISTED, args) => {
             args.iter().find_map(|arg| if let Expr::ScalarFunction(call) = arg { noted_array(call, input) } else { None })
@@ -196,7 +202,15 @@ fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
         },
         LogicalPlan::Aggregate(aggregate) => {
             let keys = aggregate.schema.fields().len() - aggregate.aggr_expr.len();
-            Some((plain(aggregate.aggr_expr.get(column.checked_sub(keys)?)?), aggregate.input.schema().as_ref()))
+            let expr = match (column.checked_sub(keys), aggregate.group_expr.as_slice()) {
+                (Some(at), _) => aggregate.aggr_expr.get(at)?,
+                (None, [Expr::GroupingSet(sets)]) => *sets.distinct_expr().get(column)?,
+                (None, keys) => keys.get(column)?,
+            };
+            match plain(expr) {
+                Expr::Column(named) => origin(&aggregate.input, aggregate.input.schema().maybe_index_of_column(named)?),
+                expr => Some((expr, aggregate.input.schema().as_ref())),
+            }
         }
         LogicalPlan::Distinct(Distinct::On(distinct)) => match plain(distinct.select_expr.get(column)?) {
             Expr::Column(named) => origin(&distinct.input, distinct.input.schema().maybe_index_of_column(named)?),

@@ -24,8 +24,7 @@ use quire_types::{AttributeDef, SqlType, TypeDef, TypeId, UserTypes};
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::row_expressions::logical;
-use crate::planner::{enum_order, time_zone_casts};
+use crate::planner::row_expressions::resolved;
 use crate::syntax::planner_form;
 
 /// By what a CHECK names the value.
@@ -63,9 +62,7 @@ impl DomainChecks {
                 rules.push(Rule { domain: ty.lasting_name(), check: None });
             }
             for (name, sql) in &domain.checks {
-                let logical = logical(state, planner_form::prepare_sql_expression(sql)?, &columns)?;
-                let logical = enum_order::apply_to(logical, &columns, state).map_err(datafusion_error)?;
-                let logical = time_zone_casts::coerced(logical, &columns, state.config_options()).map_err(datafusion_error)?;
+                let logical = resolved(state, planner_form::prepare_sql_expression(sql)?, &columns)?;
                 let expr = state.create_physical_expr(logical, &columns).map_err(datafusion_error)?;
                 if expr.data_type(&schema).map_err(datafusion_error)? != DataType::Boolean {
                     return Err(SqlError::new("42804", "argument of CHECK must be type boolean"));

@@ -89,8 +89,13 @@ fn user_type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
     SqlType::of_field(operand_field(expr, schema).ok()?.as_ref()).filter(|ty| matches!(ty, SqlType::Enum(_) | SqlType::Composite(_)))
 }
 
+/// The enum, or the array of an enum, that an expression gives.
+fn labelled(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
+    SqlType::of_field(operand_field(expr, schema).ok()?.as_ref()).filter(|ty| matches!(ty.element().unwrap_or(*ty), SqlType::Enum(_)))
+}
+
 fn placed(expr: Expr, schema: &DFSchema) -> Expr {
-    match enum_of(&expr, schema) {
+    match labelled(&expr, schema) {
         Some(ty) => enum_place(expr, ty),
         None => expr,
     }
@@ -98,7 +103,7 @@ fn placed(expr: Expr, schema: &DFSchema) -> Expr {
 
 /// Sorts enums by their places; whether there is one.
 fn by_place(keys: &mut [SortKey], schema: &DFSchema) -> bool {
-    let is_found = keys.iter().any(|key| enum_of(&key.expr, schema).is_some());
+    let is_found = keys.iter().any(|key| labelled(&key.expr, schema).is_some());
     keys.iter_mut().for_each(|key| key.expr = placed(std::mem::take(&mut key.expr), schema));
     is_found
 }
@@ -136,7 +141,7 @@ fn in_order(expr: Expr, schema: &DFSchema, types: &UserTypes, home: &values::Hom
             }
         }
         Expr::SetComparison(mut comparison) if is_comparison(comparison.op) && !is_equality(comparison.op) => {
-            let Some(ty) = enum_of(&comparison.expr, schema) else { return Ok(Transformed::no(Expr::SetComparison(comparison))) };
+            let Some(ty) = labelled(&comparison.expr, schema) else { return Ok(Transformed::no(Expr::SetComparison(comparison))) };
             let rows = comparison.subquery.subquery.clone();
             let places = rows.schema().columns().into_iter().map(|column| enum_place(Expr::Column(column), ty)).collect();
             comparison.subquery.subquery = Arc::new(LogicalPlan::Projection(Projection::try_new(places, rows)?));
@@ -176,6 +181,8 @@ fn compared(comparison: BinaryExpr, schema: &DFSchema, home: &values::Home<'_>) 
             }
             Expr::Literal(value, _) if value.is_null() => {}
             Expr::Placeholder(_) => {}
+            // A parameter, while the statement is described.
+            Expr::ScalarFunction(call) if call.name() == CAST && matches!(call.args[0], Expr::Literal(ScalarValue::Null, _)) => {}
             _ => {
                 let shown = |of: Option<SqlType>| of.map_or_else(|| SqlType::Text.name(), SqlType::name);
                 let message = format!("operator does not exist: {} {op} {}", shown(of_left), shown(of_right));

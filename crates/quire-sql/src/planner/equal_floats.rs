@@ -41,6 +41,12 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_with_subqueries(|node| compared(node)?.transform_data(keyed)).map(|changed| changed.data)
 }
 
+/// Likewise the comparisons of an expression by itself, over these columns.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let stored = Stored { inputs: vec![], is_scan: false };
+    Ok(expr.transform_up(|expr| with_one_value(expr, schema, &stored))?.data)
+}
+
 /// Whether a node compares what it computes, of which no column need be.
 fn computes_floats(node: &LogicalPlan) -> Result<bool> {
     let is_computed = |expr: &Expr| !matches!(expr, Expr::Column(_) | Expr::Literal(..));

@@ -11,7 +11,7 @@ use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{Expr, ExprFunctionExt, Join, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::contains_node;
 
-use crate::planner::set_operations::is_set_operation;
+use crate::planner::node_expressions::is_set_operation;
 
 /// What the numbers are called, on each side.
 const NTH: [&str; 2] = ["quire:nth", "quire:nth_of_other"];

@@ -12,7 +12,7 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, NullTreatment};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Aggregate, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, when};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, binary_expr, when};
 use quire_functions::functions::interval_length;
 use quire_optimizer::{contains_node, varies};
 
@@ -29,7 +29,11 @@ const SORT_KEY: SortKey = SortKey { is_for: is_key, of: |expr, _| interval_lengt
 
 /// The plan with such keys.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_node(&plan, |node| Ok(node.schema().fields().iter().any(|field| is_interval(field.data_type()))))? {
+    // A window may be ordered by one that is no column.
+    let may_have_one = |node: &LogicalPlan| {
+        matches!(node, LogicalPlan::Window(_)) || node.schema().fields().iter().any(|field| is_interval(field.data_type()))
+    };
+    if !contains_node(&plan, |node| Ok(may_have_one(node)))? {
         return Ok(plan);
     }
     plan.transform_up_with_subqueries(|node| {
@@ -37,6 +41,11 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         rewritten(node, |expr, _| looked_up(expr, &schema))?.transform_data(keyed)
     })
     .map(|changed| changed.data)
+}
+
+/// Likewise an expression by itself, over these columns.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(expr.transform_up(|expr| looked_up(expr, schema))?.data)
 }
 
 fn is_interval(ty: &DataType) -> bool {
@@ -47,9 +56,22 @@ fn is_key(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|ty| is_interval(&ty))
 }
 
-/// `x IN (…)`, `CASE x WHEN …` and `nullif`. Operators that compare have the lengths from the start.
+/// `x IN (…)`, ANY and ALL, `CASE x WHEN …`, `nullif`, and comparisons that the planner has made: those that a query writes have the lengths from
+/// the start.
 fn looked_up(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     Ok(match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if op.supports_propagation() && is_key(&left, schema) && is_key(&right, schema) =>
+        {
+            Transformed::yes(binary_expr(interval_length(*left), op, interval_length(*right)))
+        }
+        Expr::SetComparison(mut compared) if is_key(&compared.expr, schema) => {
+            let rows = compared.subquery.subquery.clone();
+            let lengths: Vec<Expr> = rows.schema().columns().into_iter().map(|column| by_length(column.into(), rows.schema())).collect();
+            compared.subquery.subquery = Arc::new(LogicalPlanBuilder::from(rows).project(lengths)?.build()?);
+            *compared.expr = interval_length(std::mem::take(compared.expr.as_mut()));
+            Transformed::yes(Expr::SetComparison(compared))
+        }
         Expr::InList(InList { expr, list, negated }) if is_key(&expr, schema) => Transformed::yes(Expr::InList(InList {
             expr: Box::new(interval_length(*expr)),
             list: list.into_iter().map(interval_length).collect(),

@@ -1,5 +1,5 @@
 //! A subquery that runs for each row, as an argument of another: `(SELECT …) IN (SELECT …)`. DataFusion waits only for the outermost of
-//! such calls, so those within become columns below.
+//! such calls, so those within become columns below. So do those in aggregates: there it gives the value of the first for all of them.
 
 use std::sync::Arc;
 
@@ -8,8 +8,6 @@ use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, has_expression, once};
-
-use crate::planner::per_row_subqueries::is_call;
 
 /// The plan with no call within a call.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -25,10 +23,18 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
+fn is_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.func.as_async().is_some())
+}
+
 fn has_nested(node: &LogicalPlan) -> Result<bool> {
     let has_call = |expr: &Expr| expr.exists(|expr| Ok(is_call(expr))).unwrap_or(false);
     let is_nested = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if is_call(expr) && call.args.iter().any(has_call));
-    Ok(matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_)) && has_expression(node, is_nested)?)
+    match node {
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => has_expression(node, is_nested),
+        LogicalPlan::Aggregate(aggregate) => Ok(aggregate.aggr_expr.iter().any(has_call)),
+        _ => Ok(false),
+    }
 }
 
 fn with_inner_below(node: LogicalPlan, count: &mut usize) -> Result<LogicalPlan> {
@@ -48,10 +54,11 @@ fn with_inner_below(node: LogicalPlan, count: &mut usize) -> Result<LogicalPlan>
     for expr in node.expressions() {
         let name = names.save(&expr);
         let changed = expr.transform_down(|expr| match is_call(&expr) {
+            true if matches!(node, LogicalPlan::Aggregate(_)) => as_column(expr),
             true => Ok(Transformed::yes(expr.map_children(|argument| argument.transform_down(&mut as_column))?.data)),
             false => Ok(Transformed::no(expr)),
         })?;
-        exprs.push(name.restore(changed.data));
+        exprs.push(if changed.transformed { name.restore(changed.data) } else { changed.data });
     }
     let width = input.schema().fields().len();
     let input = LogicalPlanBuilder::from(Arc::new(input)).project(below)?.build()?;
@@ -60,6 +67,6 @@ fn with_inner_below(node: LogicalPlan, count: &mut usize) -> Result<LogicalPlan>
     let input = once(input, called);
     match node.with_new_exprs(exprs, vec![input])? {
         filter @ LogicalPlan::Filter(_) => LogicalPlanBuilder::from(filter).project(given.into_iter().map(Expr::Column))?.build(),
-        projection => Ok(projection),
+        other => Ok(other),
     }
 }

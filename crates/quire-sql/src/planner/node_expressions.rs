@@ -1,12 +1,12 @@
-//! The expressions of a plan's nodes: changed one by one, and which have sub-queries.
+//! The expressions of a plan's nodes: changed one by one, and which have sub-queries. And the queries of a set operation.
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchemaRef, Result};
+use datafusion::common::{DFSchemaRef, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr::{Exists, InList, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, Subquery};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, Join, LogicalPlan, Operator, Subquery};
 
 /// A node with its expressions changed and its columns' names kept.
 pub(crate) fn rewritten(
@@ -71,4 +71,20 @@ pub(super) fn with_plan(expr: Expr, change: impl Fn(LogicalPlan) -> Result<Trans
         Expr::InSubquery(of) => within(&of.subquery)?.update_data(|subquery| Expr::InSubquery(InSubquery { subquery, ..of })),
         other => Transformed::no(other),
     })
+}
+
+/// Whether a join stands for INTERSECT or EXCEPT.
+pub(super) fn is_set_operation(join: &Join) -> bool {
+    matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)
+        && join.null_equality == NullEquality::NullEqualsNull
+        && join.on.len() == join.left.schema().fields().len()
+}
+
+/// The queries of a UNION, INTERSECT or EXCEPT; none of any other node.
+pub(super) fn queries_of(node: &LogicalPlan) -> Vec<&LogicalPlan> {
+    match node {
+        LogicalPlan::Union(union) => union.inputs.iter().map(AsRef::as_ref).collect(),
+        LogicalPlan::Join(join) if is_set_operation(join) => vec![&join.left, &join.right],
+        _ => vec![],
+    }
 }

@@ -14,9 +14,9 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Weak};
 
-use arrow::array::{Array, BooleanArray, ListArray, StructArray, new_empty_array};
+use arrow::array::{Array, ListArray, StructArray, make_comparator, new_empty_array};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::{cast, concat};
+use arrow::compute::{SortOptions, cast, concat};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::cast::as_int32_array;
@@ -40,7 +40,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use quire_functions::functions::sql_error;
+use quire_functions::functions::{as_compared, sql_error};
 use quire_kit::cancel;
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
@@ -51,8 +51,8 @@ use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of, with_plan};
 use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
 use crate::planner::{
-    infinite_parts, interval_keys, joined_subqueries, joins_by_row, nested_calls, not_decorrelated, row_in_lists, time_zone_casts,
-    type_coercion, untyped_literals, volatile_values,
+    constant_types, infinite_parts, interval_keys, joined_subqueries, joins_by_row, nested_calls, not_decorrelated, row_in_lists,
+    time_zone_casts, type_coercion, untyped_literals, volatile_values, window_keys,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -85,11 +85,12 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
 /// for those that joins would misread.
 pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     let analyzed = |plan| {
-        let plan = session.analyzer().execute_and_check(
-            interval_keys::apply(type_coercion::apply(untyped_literals::apply(plan)?)?)?,
-            session.config_options(),
-            |_, _| {},
-        )?;
+        let plan = untyped_literals::apply(plan)
+            .and_then(constant_types::apply)
+            .and_then(type_coercion::apply)
+            .and_then(interval_keys::apply)
+            .and_then(window_keys::by_peers)?;
+        let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
         infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)
     };
     // The planner refuses some of these before it looks for joins.
@@ -142,7 +143,8 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
         if !is_call(&expr) {
             return Ok(Transformed::no(expr));
         }
-        let name = format!("{CALLED}{}", calls.len());
+        // Those of a filter below may still be there.
+        let name = format!("{CALLED}{}", filter.input.schema().fields().len() + calls.len());
         calls.push(expr.alias(name.as_str()));
         Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name))))
     })?;
@@ -806,11 +808,12 @@ impl Apply {
             Kind::In { negated } => {
                 let operand = &given[0];
                 let mut unknown = operand.is_null() && rows > 0;
+                let sought = as_compared(&operand.to_array()?)?;
                 for array in batches.iter().map(|b| b.column(0)) {
-                    let array = cast(array, &operand.data_type())?;
+                    let array = as_compared(&cast(array, &operand.data_type())?)?;
                     unknown |= array.null_count() > 0;
-                    let equal = datafusion::arrow::compute::kernels::cmp::eq(&array, &operand.to_scalar()?)?;
-                    if !operand.is_null() && BooleanArray::true_count(&equal) > 0 {
+                    let compare = make_comparator(&array, &sought, SortOptions::default())?;
+                    if !operand.is_null() && (0..array.len()).any(|row| compare(row, 0).is_eq()) {
                         return Ok(ScalarValue::Boolean(Some(!negated)));
                     }
                 }

@@ -20,8 +20,9 @@ use quire_functions::functions::{
 use quire_types::SqlType;
 
 use crate::SqlError;
+use crate::planner::constant_types::quotient_operands;
 use crate::planner::operands::{
-    Kind, Planned, Side, is_of_session, is_untyped, no_choice, no_operator, operand_field, operator_of, parameter, roomy, typed,
+    Kind, Planned, Side, is_of_session, is_untyped, no_choice, no_operator, of_type, operand_field, operator_of, parameter, roomy, typed,
 };
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
@@ -150,7 +151,7 @@ impl ExprPlanner for PgOperators {
         match (name.as_str(), raw.args.len()) {
             ("sum", 1) => Ok(PlannerResult::Planned(self.sum(&raw))),
             ("avg", 1) => {
-                let count = aggregate(&raw, count_udaf(), raw.args.clone());
+                let count = aggregate(&raw, count_udaf(), raw.args.iter().map(counted).collect());
                 Ok(PlannerResult::Planned(self.call("quire_average", vec![self.sum(&raw), count])))
             }
             (name, 2) if OF_FLOATS.contains(&name) => {
@@ -189,6 +190,14 @@ impl ExprPlanner for PgOperators {
             }
             _ => Ok(PlannerResult::Original(raw)),
         }
+    }
+}
+
+/// What an average counts. To the planner `count(1)` is `count(*)` under a name that it has given already.
+fn counted(value: &Expr) -> Expr {
+    match value {
+        Expr::Literal(ScalarValue::Int64(Some(1)), _) => Expr::Literal(ScalarValue::Boolean(Some(true)), None),
+        other => other.clone(),
     }
 }
 
@@ -324,6 +333,8 @@ fn narrowed(side: Side) -> Side {
 
 fn resolve_literals(kind: Kind, op: &BinaryOperator, left: Side, right: Side) -> Result<(Side, Side)> {
     let (left, right) = (narrowed(left), narrowed(right));
+    let left = with_parameter_type(kind, op, left, (&right, true));
+    let right = with_parameter_type(kind, op, right, (&left, false));
     let (left_unknown, right_unknown) = (left.unknown().is_some(), right.unknown().is_some());
     if left_unknown == right_unknown {
         return Ok((left, right));
@@ -358,6 +369,32 @@ fn resolve_literals(kind: Kind, op: &BinaryOperator, left: Side, right: Side) ->
         }
     };
     Ok(if left_unknown { (typed, right) } else { (left, typed) })
+}
+
+/// A parameter without a type gets that of a literal in its place, where the planner would not see what it stands beside, or would give it that type.
+fn with_parameter_type(kind: Kind, op: &BinaryOperator, side: Side, (other, is_first): (&Side, bool)) -> Side {
+    use SqlType as Ty;
+    let ty = match other.sql.filter(|_| matches!(side.expr, Expr::Placeholder(_)) && side.ty.is_null()) {
+        Some(Ty::Array(_)) if matches!(kind, Kind::Nested | Kind::Concatenation) => literal_type(kind, op, other, is_first),
+        Some(Ty::Timetz | Ty::Json | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Enum(_) | Ty::Composite(_))
+            if kind == Kind::Concatenation =>
+        {
+            Some(Ty::Text)
+        }
+        Some(Ty::Char(_)) if kind == Kind::Concatenation => Some(Ty::Text),
+        Some(Ty::Interval) if kind == Kind::Arithmetic && matches!(op, BinaryOperator::Multiply | BinaryOperator::Divide) => {
+            Some(Ty::Float8)
+        }
+        Some(Ty::Timestamp | Ty::Timestamptz | Ty::Time | Ty::Timetz) if *op == BinaryOperator::Plus => Some(Ty::Interval),
+        Some(ty @ (Ty::Timestamp | Ty::Timestamptz | Ty::Date)) if *op == BinaryOperator::Minus => Some(ty),
+        Some(Ty::Inet | Ty::Cidr) if *op == BinaryOperator::Plus => Some(Ty::Int8),
+        Some(Ty::Exact(_) | Ty::Money | Ty::Inet | Ty::Cidr) => literal_type(kind, op, other, is_first),
+        _ => None,
+    };
+    match ty {
+        Some(ty) => Side { sql: Some(ty), ty: ty.arrow(), expr: of_type(side.expr, ty.field("", true)) },
+        None => side,
+    }
 }
 
 /// The type that an untyped literal takes beside a typed operand. `None` leaves it text.
@@ -430,6 +467,9 @@ impl PgOperators {
         let (mut left, mut right) = (side(left)?, side(right)?);
         if left.is_list() || right.is_list() || left.is_network() || right.is_network() {
             (left, right) = resolve_literals(Kind::Comparison, &BinaryOperator::Eq, left, right)?;
+        }
+        if left.is_network() && right.is_network() && left.ty != right.ty {
+            (left.expr, right.expr) = (as_type(left.expr, SqlType::Inet), as_type(right.expr, SqlType::Inet));
         }
         (left, right) = exact_operands::met(&BinaryOperator::Eq, left, right)?;
         Ok(Some(Expr::BinaryExpr(BinaryExpr::new(Box::new(left.expr), operator, Box::new(right.expr)))))
@@ -778,7 +818,7 @@ impl PgOperators {
         }
         let scale = |ty: &DataType| if let DataType::Decimal128(_, scale) = ty { *scale } else { 0 };
         match op {
-            Op::Divide => Some(self.call("quire_divide", vec![decimal_literal(&left.expr), decimal_literal(&right.expr)])),
+            Op::Divide => Some(self.call("quire_divide", quotient_operands([&left.expr, &right.expr]))),
             // The planner's product would have no room before the point.
             Op::Multiply if scale(&left.ty) + scale(&right.ty) > 18 => Some(self.call("quire_multiply", both())),
             _ => None,
@@ -795,8 +835,13 @@ impl PgOperators {
             let length = |side: &Side| self.call("quire_interval_length", vec![side.expr.clone()]);
             return Ok(compare(length(left), length(right)));
         }
-        if left.is_list() && right.is_list() && !matches!(operator, Operator::Eq | Operator::NotEq) {
-            let order = self.call("quire_array_order", vec![left.expr.clone(), right.expr.clone()]);
+        // Of some items, equal ones may have different bytes.
+        let has_twins = |side: &Side| matches!(&side.ty, DataType::List(item) if matches!(item.data_type(), DataType::Interval(_) | DataType::LargeBinary));
+        if left.is_list() && right.is_list() && (has_twins(left) || has_twins(right) || !matches!(operator, Operator::Eq | Operator::NotEq))
+        {
+            let of_enums = [left, right].into_iter().find_map(|side| side.sql.filter(|ty| matches!(ty.element(), Some(SqlType::Enum(_)))));
+            let items = |side: &Side| of_enums.map_or_else(|| side.expr.clone(), |ty| enum_place(side.expr.clone(), ty));
+            let order = self.call("quire_array_order", vec![items(left), items(right)]);
             return Ok(compare(order, Expr::Literal(ScalarValue::Int32(Some(0)), None)));
         }
         // The planner would compare them as reals, which hold integers up to 24 bits.
@@ -894,19 +939,6 @@ fn midnight(micros: i64) -> Option<Expr> {
     let day = 86_400_000_000;
     let days = (micros % day == 0).then(|| i32::try_from(micros / day).ok()).flatten()?;
     Some(Expr::Literal(ScalarValue::Date32(Some(days)), None))
-}
-
-/// A numeric division of constants has Postgres' number of digits, so integers beside numerics become numerics here.
-fn decimal_literal(expr: &Expr) -> Expr {
-    match expr {
-        Expr::Literal(ScalarValue::Int32(Some(value)), None) => {
-            Expr::Literal(ScalarValue::Decimal128(Some(i128::from(*value)), 10, 0), None)
-        }
-        Expr::Literal(ScalarValue::Int64(Some(value)), None) => {
-            Expr::Literal(ScalarValue::Decimal128(Some(i128::from(*value)), 20, 0), None)
-        }
-        other => other.clone(),
-    }
 }
 
 /// The sum of two constants, when they are; the expression as it is when they are not, or when it fails (which running it will report).

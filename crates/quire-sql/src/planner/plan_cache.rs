@@ -225,7 +225,7 @@ impl Plans {
         query: &Query,
         optimized: &LogicalPlan,
     ) -> Result<()> {
-        let open = if key == asked.shape_key { open::opened(context, &asked, &query.plan, optimized).await } else { None };
+        let open = if key == asked.shape_key { opened(context, &asked, &query.plan, optimized).await } else { None };
         let (key, mut plan) = match open {
             Some(plan) => (key, plan),
             None => {
@@ -357,6 +357,14 @@ fn volatility(expr: &Expr) -> Volatility {
         Expr::HigherOrderFunction(_) | Expr::ScalarVariable(..) | Expr::Placeholder(_) => Volatility::Volatile,
         _ => Volatility::Immutable,
     }
+}
+
+/// The plan of a statement for any literals, if there is one.
+async fn opened(context: &SessionContext, asked: &Asked, resolved: &LogicalPlan, optimized: &LogicalPlan) -> Option<OpenPlan> {
+    let (statement, others) = open::stand_in(asked)?;
+    // It may fail where the statement did not: a text is no value beside a column of some type.
+    let stand_in = crate::planner::query::plan_shown(context, statement).await.ok()?;
+    open::opened(context, asked, (stand_in.plan, &others), resolved, optimized)
 }
 
 #[cfg(test)]

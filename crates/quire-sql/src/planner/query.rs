@@ -190,6 +190,7 @@ async fn logical_plan(state: &mut SessionState, session: &State, statement: Stat
 /// A plan with PostgreSQL's meaning of its subqueries.
 fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusionError> {
     crate::planner::ties::apply(plan)
+        .and_then(crate::planner::repeated_keys::apply)
         .and_then(crate::planner::set_operations::apply)
         .and_then(crate::planner::intersect_except_all::apply)
         .and_then(|plan| crate::planner::deep_laterals::apply(plan, session))

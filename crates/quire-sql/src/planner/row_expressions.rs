@@ -14,7 +14,7 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::planner::{enum_order, time_zone_casts};
+use crate::planner::{constant_types, enum_order, equal_floats, interval_keys, time_zone_casts, type_coercion, untyped_literals};
 use crate::syntax::normalize::rewrite;
 
 /// An expression in the planner's form ([`crate::syntax::planner_form`]) as DataFusion has it, over some columns.
@@ -22,11 +22,22 @@ pub(crate) fn logical(state: &SessionState, expr: Expr, schema: &DFSchema) -> Re
     state.create_logical_expr_from_sql_expr(ExprWithAlias { expr, alias: None }, schema).map_err(datafusion_error)
 }
 
+/// Likewise with its types resolved, and with the corrections that it would get as a part of a query.
+pub(crate) fn resolved(state: &SessionState, expr: Expr, schema: &DFSchema) -> Result<LogicalExpr, SqlError> {
+    enum_order::apply_to(logical(state, expr, schema)?, schema, state)
+        .and_then(|expr| untyped_literals::apply_to(expr, schema))
+        .and_then(|expr| constant_types::apply_to(expr, schema))
+        .and_then(|expr| type_coercion::apply_to(expr, schema))
+        .and_then(|expr| interval_keys::apply_to(expr, schema))
+        .and_then(|expr| time_zone_casts::coerced(expr, schema, state.config_options()))
+        .and_then(|expr| equal_floats::apply_to(expr, schema))
+        .map_err(datafusion_error)
+}
+
 /// An expression over some columns, ready to evaluate.
 pub(crate) fn physical(state: &SessionState, mut expr: Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
     rewrite(&mut expr, true)?;
-    let logical = logical(state, expr, schema)?;
-    let logical = enum_order::apply_to(logical, schema, state).map_err(datafusion_error)?;
+    let logical = resolved(state, expr, schema)?;
     // now() and its like exist only until they are replaced by their value.
     let simplify = SimplifyContext::builder()
         .with_schema(Arc::new(schema.clone()))
@@ -34,8 +45,7 @@ pub(crate) fn physical(state: &SessionState, mut expr: Expr, schema: &DFSchema) 
         .with_query_execution_start_time(state.execution_props().query_execution_start_time)
         .build();
     let simplifier = ExprSimplifier::new(simplify);
-    let logical =
-        time_zone_casts::coerced(logical, schema, state.config_options()).and_then(|e| simplifier.simplify(e)).map_err(datafusion_error)?;
+    let logical = simplifier.simplify(logical).map_err(datafusion_error)?;
     let logical = simplifier.coerce(logical, schema).map_err(datafusion_error)?;
     // Functions ask the session's settings and types.
     let mut properties = state.execution_props().clone();

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, JoinType, NullEquality, Result};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
-use datafusion::logical_expr::{Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, Union, cast};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Union, cast};
 use quire_functions::functions::is_exact;
 use quire_optimizer::contains_node;
 
+use crate::planner::node_expressions::{is_set_operation, queries_of};
 use crate::planner::pg_operators::digits_of_each;
 use crate::planner::{exact_operands, type_coercion, union_literals};
 
@@ -120,22 +121,11 @@ fn are_alike(one: &DFSchema, other: &DFSchema) -> bool {
         && pairs.all(|(one, other)| one.data_type() == other.data_type() && one.metadata() == other.metadata())
 }
 
-/// Whether a join stands for INTERSECT or EXCEPT.
-pub(super) fn is_set_operation(join: &Join) -> bool {
-    matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)
-        && join.null_equality == NullEquality::NullEqualsNull
-        && join.on.len() == join.left.schema().fields().len()
-}
-
 /// What the columns of a set operation are to be, where that is not what all its queries give.
 fn common_types(node: &LogicalPlan) -> Vec<Option<DataType>> {
-    let queries: Vec<&LogicalPlan> = match node {
-        LogicalPlan::Union(union) => union.inputs.iter().map(AsRef::as_ref).collect(),
-        LogicalPlan::Join(join) if is_set_operation(join) => vec![&join.left, &join.right],
-        _ => return vec![],
-    };
+    let queries = queries_of(node);
     let type_at = |query: &&LogicalPlan, at: usize| query.schema().fields().get(at).map(|field| field.data_type().clone());
-    let columns = 0..queries[0].schema().fields().len();
+    let columns = 0..queries.first().map_or(0, |first| first.schema().fields().len());
     columns.map(|at| common_type(&queries.iter().filter_map(|query| type_at(query, at)).collect::<Vec<_>>())).collect()
 }
 

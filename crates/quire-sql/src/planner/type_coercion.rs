@@ -15,6 +15,7 @@ use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::expr::{InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::expr_rewriter::coerce_plan_expr_for_schema;
 use datafusion::logical_expr::expr_schema::cast_subquery;
+use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
 use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, Union, Values, cast};
 use quire_functions::functions::is_exact;
 use quire_optimizer::{contains_node, has_expression};
@@ -39,33 +40,49 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         let is_mixed = has_mixed_columns(&node);
         has_new_columns |= is_mixed;
         let node = if is_mixed { Transformed::yes(with_common_columns(node)?) } else { Transformed::no(node) };
-        let node = node.transform_data(|node| {
-            rewritten(node, |expr, _| {
-                let expr = match compared(&expr, &schema) {
-                    Some(target) => Transformed::yes(with_compared(expr, &target, &schema)?),
-                    None => Transformed::no(expr),
-                };
-                let expr = expr.transform_data(|expr| match target(&expr, &schema) {
-                    Some(target) => with_casts(expr, &target, &schema).map(Transformed::yes),
-                    None => Ok(Transformed::no(expr)),
-                })?;
-                expr.transform_data(|expr| match exact_operands::is_misplanned(&expr, &schema) {
-                    true => exact_operands::planned(expr, &schema).map(Transformed::yes),
-                    false => Ok(Transformed::no(expr)),
-                })
-            })
-        })?;
+        let node = node.transform_data(|node| rewritten(node, |expr, _| coerced(expr, &schema)))?;
         if is_above { node.map_data(LogicalPlan::recompute_schema) } else { Ok(node) }
     })?;
     Ok(changed.data)
 }
 
+/// Likewise an expression by itself, over these columns.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(expr.transform_up(|expr| coerced(expr, schema))?.data)
+}
+
+fn coerced(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let expr = match compared(&expr, schema) {
+        Some(target) => Transformed::yes(with_compared(expr, &target, schema)?),
+        None => Transformed::no(expr),
+    };
+    let expr = expr.transform_data(|expr| match target(&expr, schema) {
+        Some(target) => with_casts(expr, &target, schema).map(Transformed::yes),
+        None => Ok(Transformed::no(expr)),
+    })?;
+    expr.transform_data(|expr| match exact_operands::is_misplanned(&expr, schema) {
+        true => exact_operands::planned(expr, schema).map(Transformed::yes),
+        false => Ok(Transformed::no(expr)),
+    })
+}
+
 /// CASE with the type that it will have in the end: what is planned around it goes by that.
 pub(super) fn settled(expr: Expr, schema: &DFSchema) -> Result<Expr> {
-    match target(&expr, schema) {
-        Some(target) => with_casts(expr, &target, schema),
-        None => Ok(expr),
+    if let Some(target) = target(&expr, schema) {
+        return with_casts(expr, &target, schema);
     }
+    // The planner says that it has the type of its first result.
+    let Expr::Case(mut case) = expr else { return Ok(expr) };
+    let types: Vec<DataType> = results(&case).into_iter().filter_map(|result| result.get_type(schema).ok()).collect();
+    let first = types.iter().position(|ty| !ty.is_null()).filter(|at| types[*at].is_numeric() && !is_decimal(&types[*at]));
+    if let Some(at) = first
+        && types.iter().all(|ty| ty.is_numeric() || ty.is_null())
+        && let Some(wanted) = type_union_resolution(&types).filter(|wanted| *wanted != types[at])
+        && let Some((_, then)) = case.when_then_expr.get_mut(at)
+    {
+        **then = cast(std::mem::take(then.as_mut()), wanted);
+    }
+    Ok(Expr::Case(case))
 }
 
 /// The plan with such types for `coalesce` and its kind, before a set operation goes by them.
@@ -253,17 +270,21 @@ fn is_distinction(op: Operator) -> bool {
 }
 
 /// At which type `CASE x WHEN y …` compares.
-fn compared(expr: &Expr, schema: &DFSchemaRef) -> Option<DataType> {
+fn compared(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
     let Expr::Case(Case { expr: Some(expr), when_then_expr, .. }) = expr else { return None };
     let operands = std::iter::once(expr).chain(when_then_expr.iter().map(|(when, _)| when));
-    met(&operands.filter_map(|operand| operand.get_type(schema).ok()).collect::<Vec<_>>())
+    let types: Vec<DataType> = operands.filter_map(|operand| operand.get_type(schema).ok()).collect();
+    // DataFusion 55.2 (`BytesLikeIndexMap`) panics at constants of a fixed length.
+    let are_fixed =
+        matches!(types.first(), Some(first @ DataType::FixedSizeBinary(_)) if types.iter().all(|ty| ty == first || ty.is_null()));
+    if are_fixed { Some(DataType::Binary) } else { met(&types) }
 }
 
-fn with_compared(expr: Expr, target: &DataType, schema: &DFSchemaRef) -> Result<Expr> {
+fn with_compared(expr: Expr, target: &DataType, schema: &DFSchema) -> Result<Expr> {
     let Expr::Case(Case { expr: Some(expr), when_then_expr, else_expr }) = expr else { return Ok(expr) };
     let casted = |expr: Box<Expr>| -> Result<Box<Expr>> {
         Ok(match expr.get_type(schema) {
-            Ok(DataType::Date32) => Box::new(cast(*expr, target.clone())),
+            Ok(given) if given == DataType::Date32 || *target == DataType::Binary => Box::new(cast(*expr, target.clone())),
             Ok(given) if given != *target => Box::new(exact_operands::as_number(*expr, &given, target)?),
             _ => expr,
         })

@@ -1,5 +1,5 @@
-//! `SELECT doc FROM t UNION ALL SELECT '{"a":1}'`, `SELECT 1 UNION SELECT '2'`: a quoted literal takes the type of the other branches, if that is no
-//! text. DataFusion would compare texts, or find no common type.
+//! `SELECT doc FROM t UNION ALL SELECT '{"a":1}'`, `SELECT 1 UNION SELECT '2'`: a quoted literal takes the type of the other queries, if that is no
+//! text; in INTERSECT and EXCEPT, too. DataFusion would compare texts, or find no common type.
 
 use std::sync::Arc;
 
@@ -7,52 +7,67 @@ use arrow::datatypes::Field;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::FieldMetadata;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Union, lit};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, Union, lit};
 use quire_functions::functions::{cast_scalar, cast_udf, document_among};
 use quire_optimizer::contains_node;
 use quire_types::SqlType;
 
+use crate::planner::node_expressions::queries_of;
 use crate::planner::operands::{is_of_session, roomy};
 use crate::values::Home;
 
 /// The plan with such constants read. Types are not resolved in it yet.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Union(union) if !types(union).is_empty())))? {
+    if !contains_node(&plan, |node| Ok(!types(node).is_empty()))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
-        LogicalPlan::Union(union) => {
-            let types = types(&union);
-            let inputs = union.inputs.into_iter().map(|input| read(input, &types)).collect::<Result<Vec<_>>>()?;
-            Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
+    let changed = plan.transform_up_with_subqueries(|node| {
+        let types = types(&node);
+        match node {
+            LogicalPlan::Union(union) => {
+                let inputs = union.inputs.into_iter().map(|input| read(input, &types)).collect::<Result<Vec<_>>>()?;
+                Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
+            }
+            LogicalPlan::Join(mut join) if !types.is_empty() => {
+                (join.left, join.right) = (read(join.left, &types)?, read(join.right, &types)?);
+                LogicalPlan::Join(join).recompute_schema().map(Transformed::yes)
+            }
+            other => Ok(Transformed::no(other)),
         }
-        other => Ok(Transformed::no(other)),
     })?;
     Ok(changed.data)
 }
 
-/// The columns that some input has of such a type, by their places.
-fn types(union: &Union) -> Vec<(usize, SqlType)> {
+/// The columns that some query of a set operation has of such a type, by their places.
+fn types(node: &LogicalPlan) -> Vec<(usize, SqlType)> {
+    let queries = queries_of(node);
     let is_read = |ty: &SqlType| {
         use SqlType as Ty;
         matches!(
             ty,
             Ty::Array(_) | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Tid | Ty::Bool | Ty::Uuid | Ty::Reg(_)
         ) || matches!(ty, Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Float4 | Ty::Float8 | Ty::Numeric { .. } | Ty::Exact(_))
-            || matches!(ty, Ty::Date | Ty::Time | Ty::Timetz | Ty::Timestamp | Ty::Timestamptz | Ty::Interval)
+            || matches!(ty, Ty::Date | Ty::Time | Ty::Timetz | Ty::Timestamp | Ty::Timestamptz | Ty::Interval | Ty::Bytea)
+            || matches!(ty, Ty::Composite(_))
             || ty.range_over().is_some()
     };
     let column = |at: usize| {
-        let fields: Vec<&Field> = union.inputs.iter().filter_map(|input| Some(input.schema().fields().get(at)?.as_ref())).collect();
+        let fields: Vec<&Field> = queries.iter().filter_map(|input| Some(input.schema().fields().get(at)?.as_ref())).collect();
         let ty = document_among(fields.iter().copied()).or_else(|| fields.iter().copied().filter_map(SqlType::of_field).find(is_read))?;
         let is_numeric = matches!(ty, SqlType::Numeric { .. } | SqlType::Exact(_));
         Some((at, if is_numeric { SqlType::NUMERIC } else { roomy(ty) }))
     };
-    (0..union.schema.fields().len()).filter_map(column).collect()
+    (0..queries.first().map_or(0, |first| first.schema().fields().len())).filter_map(column).collect()
 }
 
 fn read(input: Arc<LogicalPlan>, types: &[(usize, SqlType)]) -> Result<Arc<LogicalPlan>> {
-    let LogicalPlan::Projection(projection) = input.as_ref() else { return Ok(input) };
+    let projection = match input.as_ref() {
+        LogicalPlan::Projection(projection) => projection,
+        LogicalPlan::Distinct(Distinct::All(rows)) => {
+            return Ok(Arc::new(LogicalPlan::Distinct(Distinct::All(read(rows.clone(), types)?))));
+        }
+        _ => return Ok(input),
+    };
     let mut exprs = projection.expr.clone();
     let mut is_changed = false;
     for &(at, ty) in types {

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::expr::{FieldMetadata, InList, ScalarFunction};
+use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit};
 use quire_functions::functions::{cast_scalar, cast_udf};
@@ -23,7 +23,7 @@ const CHOOSING: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 
 /// The plan with such literals in their types. Types are not resolved in it yet.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_expression(&plan, |expr| groups(expr).iter().any(|group| has_untyped(group)))? {
+    if !contains_expression(&plan, |expr| sought(expr).is_some() || groups(expr).iter().any(|group| has_untyped(group)))? {
         return Ok(plan);
     }
     plan.transform_up_with_subqueries(|node| {
@@ -31,6 +31,19 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         rewritten(node, |expr, _| typed(expr, &schema))
     })
     .map(|changed| changed.data)
+}
+
+/// Likewise an expression by itself, over these columns.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(expr.transform_up(|expr| typed(expr, schema))?.data)
+}
+
+/// The type of the subquery's rows among which a literal is looked for.
+fn sought(expr: &Expr) -> Option<SqlType> {
+    let (Expr::InSubquery(InSubquery { expr, subquery, .. }) | Expr::SetComparison(SetComparison { expr, subquery, .. })) = expr else {
+        return None;
+    };
+    SqlType::of_field(subquery.subquery.schema().fields().first()?).filter(|ty| is_untyped(expr) && rank(ty) > 0).map(roomy)
 }
 
 fn is_untyped(expr: &Expr) -> bool {
@@ -63,20 +76,30 @@ fn type_of(group: &[&Expr], schema: &DFSchema) -> Option<SqlType> {
     }
     let known = group.iter().filter(|expr| !is_untyped(expr));
     let types = known.filter_map(|expr| SqlType::of_field(operand_field(expr, schema).ok()?.as_ref()));
-    let rank = |ty: &SqlType| match ty {
+    types.max_by_key(rank).filter(|ty| rank(ty) > 0).map(roomy)
+}
+
+/// Nothing for types whose literals the planner reads well by itself.
+fn rank(ty: &SqlType) -> u8 {
+    match ty {
         SqlType::Timestamptz => 3,
         SqlType::Timestamp | SqlType::Timetz => 2,
         SqlType::Date | SqlType::Time | SqlType::Interval | SqlType::Bool | SqlType::Uuid | SqlType::Jsonb | SqlType::Exact(_) => 1,
         SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Citext | SqlType::Hstore => 1,
         SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Money | SqlType::Tid | SqlType::Tsvector | SqlType::Tsquery => 1,
         SqlType::Array(_) | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_) => 1,
-        SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => 1,
+        SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) | SqlType::Bytea => 1,
         _ => 0,
-    };
-    types.max_by_key(rank).filter(|ty| rank(ty) > 0).map(roomy)
+    }
 }
 
-fn typed(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+fn typed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    if let ty @ Some(_) = sought(&expr)
+        && let Expr::InSubquery(InSubquery { expr: value, .. }) | Expr::SetComparison(SetComparison { expr: value, .. }) = &mut expr
+    {
+        **value = read(std::mem::take(value.as_mut()), ty)?;
+        return Ok(Transformed::yes(expr));
+    }
     let types: Vec<Option<SqlType>> = groups(&expr).iter().map(|group| type_of(group, schema)).collect();
     if types.iter().all(Option::is_none) {
         return Ok(Transformed::no(expr));

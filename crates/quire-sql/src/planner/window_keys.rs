@@ -4,6 +4,8 @@
 //! or if rows come in an order that has no place for them. Computed ones above a join become columns: where the join has made columns equal, it
 //! sorts by the key with the other column in it, and then does not know it again.
 //!
+//! A RANGE without a distance is the same as GROUPS, which it becomes over the types that the planner has no RANGE for: times, bytes, networks.
+//!
 //! Moments that a RANGE is measured by get the session's time zone, in which not every day has 24 hours.
 
 use std::sync::Arc;
@@ -15,8 +17,10 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Expr, ExprSchemable, LogicalPlan, Projection, Volatility, Window, WindowFrame, WindowFrameBound, WindowFrameUnits, cast,
 };
+use quire_functions::functions::sql_error;
 use quire_optimizer::{contains_node, has_expression};
 
+use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
 
 /// The optimized plan without such keys.
@@ -34,6 +38,35 @@ pub(crate) fn apply(plan: LogicalPlan, zone: Option<&str>) -> Result<LogicalPlan
     }
     let changed = plan.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Window(window) if has_computed_key(&LogicalPlan::Window(window.clone()))? => by_columns(window).map(Transformed::yes),
+        other => Ok(Transformed::no(other)),
+    })?;
+    Ok(changed.data)
+}
+
+/// The plan with GROUPS for such frames. Types are not resolved in it yet.
+pub(super) fn by_peers(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(_))))? {
+        return Ok(plan);
+    }
+    let has_ranges = |ty: &DataType| {
+        ty.is_numeric()
+            || ty.is_string()
+            || matches!(ty, DataType::Null | DataType::Boolean | DataType::List(_) | DataType::Date32 | DataType::Timestamp(..))
+    };
+    let changed = plan.transform_up_with_subqueries(|node| match node {
+        LogicalPlan::Window(_) => rewritten(node, |expr, inputs| {
+            let Expr::WindowFunction(mut window) = expr else { return Ok(Transformed::no(expr)) };
+            let is_other = window.params.order_by.first().is_some_and(|key| key.expr.get_type(&inputs[0]).is_ok_and(|ty| !has_ranges(&ty)));
+            let frame = &mut window.params.window_frame;
+            let is_changed = is_other && frame.units == WindowFrameUnits::Range;
+            if is_changed && has_distance(frame) {
+                return Err(sql_error(SqlError::unsupported("RANGE with a distance over this type")));
+            }
+            if is_changed {
+                *frame = WindowFrame::new_bounds(WindowFrameUnits::Groups, frame.start_bound.clone(), frame.end_bound.clone());
+            }
+            Ok(Transformed::new_transformed(Expr::WindowFunction(window), is_changed))
+        }),
         other => Ok(Transformed::no(other)),
     })?;
     Ok(changed.data)

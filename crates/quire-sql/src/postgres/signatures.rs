@@ -45,6 +45,11 @@ pub(crate) fn argument(function: &str, known: &[Option<SqlType>], at: usize) -> 
     if types.iter().all(|ty| *ty == first) { Some(first) } else { types.contains(&SqlType::Text).then_some(SqlType::Text) }
 }
 
+/// Whether a function of so many arguments has a form with double precision at a place.
+pub(crate) fn takes_floats(function: &str, count: usize, at: usize) -> bool {
+    ALL.get(function).is_some_and(|forms| forms.iter().any(|signature| signature.len() == count && signature[at] == Some(SqlType::Float8)))
+}
+
 #[cfg(test)]
 mod tests {
     use quire_types::SqlType;

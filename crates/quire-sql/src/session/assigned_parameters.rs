@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use datafusion::sql::sqlparser::ast::{
-    Assignment, DoUpdate, Expr, Ident, Insert, MergeAction, MergeInsertKind, ObjectName, OnConflict, OnConflictAction, OnInsert,
-    SelectItem, SetExpr, Statement, TableFactor, TableObject,
+    Assignment, Delete, DoUpdate, Expr, FromTable, Ident, Insert, MergeAction, MergeInsertKind, ObjectName, OnConflict, OnConflictAction,
+    OnInsert, SelectItem, SetExpr, Statement, TableFactor, TableObject,
 };
 use quire_types::{PolicyCommand, SqlType, TableDef};
 
@@ -57,8 +57,25 @@ pub(super) fn find(session: &Session, statement: &Statement, found: &mut Found) 
     }
 }
 
-/// The expressions of ON CONFLICT DO UPDATE as a query, for the planner to say what their parameters are.
-pub(super) fn query_of_conflicts(statement: &Statement) -> Option<Statement> {
+/// The expressions of ON CONFLICT DO UPDATE, and those of RETURNING, as queries: for the planner to say what their parameters are.
+pub(super) fn queries_beside(statement: &Statement) -> impl Iterator<Item = Statement> {
+    query_of_conflicts(statement).into_iter().chain(query_of_returned(statement))
+}
+
+fn query_of_returned(statement: &Statement) -> Option<Statement> {
+    let (items, from) = match statement {
+        Statement::Insert(Insert { returning, table: TableObject::TableName(name), table_alias, .. }) => {
+            (returning, queries::table(name.clone(), table_alias.as_ref().map(|alias| alias.alias.clone())))
+        }
+        Statement::Update(update) => (&update.returning, update.table.clone()),
+        Statement::Delete(Delete { returning, from: FromTable::WithFromKeyword(from), .. }) => (returning, from.first()?.clone()),
+        _ => return None,
+    };
+    let values = items.as_ref()?.iter().filter_map(value).enumerate().map(|(at, value)| queries::item(value.clone(), at.to_string()));
+    Some(Statement::Query(queries::select(values.collect(), vec![from], None)))
+}
+
+fn query_of_conflicts(statement: &Statement) -> Option<Statement> {
     let Statement::Insert(insert @ Insert { table: TableObject::TableName(name), .. }) = statement else { return None };
     let update = do_update(insert)?;
     let values = update.assignments.iter().enumerate().map(|(at, assignment)| queries::item(assignment.value.clone(), at.to_string()));

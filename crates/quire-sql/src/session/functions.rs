@@ -13,7 +13,7 @@ use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use quire_types::{
     ArgumentDef, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionDef, FunctionType, Isolation, Need, Rights, RightsTarget, RoleId, SqlType,
-    TypeId,
+    TypeId, is_range,
 };
 
 use crate::base::result::{Notice, OutputColumn, WireType};
@@ -313,7 +313,9 @@ impl Session {
             let to = ColumnDef::new(ColumnId(0), &columns[at].name, ty);
             values::coerce(batch.column(at).clone(), &field(&columns[at], batch.column(at)), &to, "", &home).map_err(SqlError::from)
         };
-        if let DataType::Struct(fields) = wanted.data_type() {
+        if let DataType::Struct(fields) = wanted.data_type()
+            && !is_range(wanted.data_type())
+        {
             if fields.len() != columns.len() {
                 return Ok(None);
             }

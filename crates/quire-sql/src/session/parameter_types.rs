@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, Query, Statement, Value,
-    Visitor, WindowFrameBound, WindowFrameUnits, WindowType,
+    self, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, Query, SetExpr,
+    Statement, Value, Values, Visitor, WindowFrameBound, WindowFrameUnits, WindowType, With,
 };
 use quire_syntax::{Visit, visit_expressions, visit_expressions_mut};
 use quire_types::{ArgumentMode, Catalog, SqlType};
 
 use crate::SqlError;
 use crate::base::result::WireType;
+use crate::dml::modifying_ctes::Outline;
 use crate::names::functions::{Given, choose, is_polymorphic, value_type};
 use crate::names::reg_casts::is_oid;
 use crate::names::user_function::ARGUMENT;
@@ -21,6 +22,7 @@ use crate::postgres::signatures;
 use crate::session::connection::Session;
 use crate::session::{assigned_parameters, condition_parameters};
 use crate::syntax::bound_parameters::parameter_number;
+use crate::syntax::casts::{cast_parts, integer_literal};
 use crate::syntax::identifiers::fold;
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::named_arguments::document_argument;
@@ -64,25 +66,63 @@ pub(crate) async fn parameter_types(
         assigned_parameters::find(session, part, &mut found);
     }
     if found.len() < count {
+        let _: ControlFlow<()> = statement.visit(&mut Neighbours(&mut found));
+    }
+    if found.len() < count {
         let mut statement = statement.clone();
         let arrays = items_for_arrays(&mut statement);
-        let parts = match &statement {
-            Statement::Query(query) => changes_within(query),
-            _ => vec![],
+        // What parts of WITH return is there to be read for as long as this is.
+        let outline = match &statement {
+            Statement::Query(query) if !parts.is_empty() => Box::pin(session.statement.outline(query.as_ref().clone())).await.ok(),
+            _ => None,
+        };
+        let parts: Vec<(&Statement, Option<&With>)> = match (&outline, &statement) {
+            (Some(Outline { changes, main, .. }), _) => {
+                changes.iter().map(|change| (&change.statement, change.with.as_ref())).chain(main.iter().map(|main| (main, None))).collect()
+            }
+            (None, Statement::Query(query)) if !parts.is_empty() => changes_within(query).into_iter().map(|part| (part, None)).collect(),
+            (None, other) => vec![(other, None)],
         };
         // The query behind a statement that changes rows says what its parameters are, too.
         let mut inferred = found.clone();
-        for part in parts.into_iter().chain([&statement]) {
-            for query in query_behind(session, part).into_iter().chain(assigned_parameters::query_of_conflicts(part)) {
-                refused = refused.or(from_planner(session, &query, &mut inferred).await);
+        for (part, with) in parts {
+            for query in query_behind(session, part, with).into_iter().chain(assigned_parameters::queries_beside(part)) {
+                if inferred.len() < count {
+                    refused = refused.or(from_planner(session, &query, &mut inferred).await);
+                }
             }
         }
         for (n, ty) in inferred {
             found.entry(n).or_insert(if arrays.contains(&n) { array_of(ty) } else { ty });
         }
     }
+    if found.len() < count {
+        as_floats(statement, &mut found);
+    }
     let types = (1..=count).map(|n| found.get(&n).copied().unwrap_or(WireType::Scalar(SqlType::Text))).collect();
     Ok((types, refused))
+}
+
+/// Of several kinds of numbers that a function takes, PostgreSQL prefers double precision where nothing else decides.
+fn as_floats(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
+    let _: ControlFlow<()> = visit_expressions(statement, |expr| {
+        let operands: Vec<&Expr> = match expr {
+            Expr::BinaryOp { left, op: BinaryOperator::PGExp, right } => vec![left, right],
+            Expr::Ceil { expr, .. } | Expr::Floor { expr, .. } => vec![expr],
+            Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) => {
+                let function = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
+                let operands = list.args.iter().enumerate().filter(|(at, _)| signatures::takes_floats(&function, list.args.len(), *at));
+                operands
+                    .filter_map(|(_, arg)| if let FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) = arg { Some(arg) } else { None })
+                    .collect()
+            }
+            _ => vec![],
+        };
+        for n in operands.into_iter().filter_map(parameter_number) {
+            found.entry(n).or_insert(WireType::Scalar(SqlType::Float8));
+        }
+        ControlFlow::Continue(())
+    });
 }
 
 /// Puts single values in the places of arrays, in `x = ANY ($1)` and its kind: the planner knows of what type they are. Their numbers.
@@ -136,13 +176,22 @@ fn array_of(item: WireType) -> WireType {
     }
 }
 
-fn query_behind(session: &Session, statement: &Statement) -> Option<Statement> {
+/// `with` are queries that the statement reads by name.
+fn query_behind(session: &Session, statement: &Statement, with: Option<&With>) -> Option<Statement> {
+    let with = with.cloned();
     match statement {
-        Statement::Query(query) if changes_within(query).is_empty() => Some(statement.clone()),
-        Statement::Update(update) => session.statement.plan_update(update.clone()).ok().map(|change| change.into_query()),
-        Statement::Delete(delete) => session.statement.plan_delete(delete.clone()).ok().map(|change| change.into_query()),
-        Statement::Merge(merge) => session.statement.plan_merge(merge.clone(), None).ok().map(|plan| plan.into_query()),
-        Statement::Insert(insert) => insert.source.clone().map(Statement::Query),
+        Statement::Query(_) => Some(statement.clone()),
+        Statement::Update(update) => session.statement.plan_update(update.clone()).ok().map(|change| change.with(with).into_query()),
+        Statement::Delete(delete) => session.statement.plan_delete(delete.clone()).ok().map(|change| change.with(with).into_query()),
+        Statement::Merge(merge) => session.statement.plan_merge(merge.clone(), with).ok().map(|plan| plan.into_query()),
+        Statement::Insert(insert) => {
+            let mut source = insert.source.clone()?;
+            if let Some(mut with) = with {
+                with.cte_tables.extend(source.with.take().into_iter().flat_map(|own| own.cte_tables));
+                source.with = Some(with);
+            }
+            Some(Statement::Query(source))
+        }
         _ => None,
     }
 }
@@ -192,7 +241,7 @@ fn from_casts(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
     });
 }
 
-/// What counts rows or characters: LIMIT and OFFSET of all queries in it, the bounds of frames, and those of `substr`.
+/// What counts rows or characters: LIMIT and OFFSET of all queries in it, the bounds of frames, and those of `substring` and `overlay`.
 fn from_counts(statement: &Statement, found: &mut BTreeMap<usize, WireType>) {
     let _: ControlFlow<()> = statement.visit(&mut Counts(found));
 }
@@ -216,6 +265,15 @@ impl Visitor for Counts<'_> {
             Expr::Substring { substring_from, substring_for, shorthand: true, .. } => {
                 (substring_from.iter().chain(substring_for).map(AsRef::as_ref).collect(), SqlType::Int4)
             }
+            // With FROM alone, or without a number, they are a pattern and its escape.
+            Expr::Substring { substring_from, substring_for: Some(count), .. }
+                if substring_from.as_deref().is_none_or(|from| integer_literal(from).is_some()) || integer_literal(count).is_some() =>
+            {
+                (substring_from.iter().chain([count]).map(AsRef::as_ref).collect(), SqlType::Int4)
+            }
+            Expr::Overlay { overlay_from, overlay_for, .. } => {
+                (overlay_for.iter().chain([overlay_from]).map(AsRef::as_ref).collect(), SqlType::Int4)
+            }
             Expr::Function(Function { over: Some(WindowType::WindowSpec(spec)), .. }) => {
                 let frames = spec.window_frame.iter().filter(|frame| frame.units != WindowFrameUnits::Range);
                 let bounds = frames.flat_map(|frame| std::iter::once(&frame.start_bound).chain(&frame.end_bound));
@@ -234,6 +292,41 @@ impl Visitor for Counts<'_> {
     }
 }
 
+/// Items of an array, and of a column of VALUES, of which one says what all are: `VALUES ($1::date), ($2)`.
+struct Neighbours<'a>(&'a mut BTreeMap<usize, WireType>);
+
+impl Neighbours<'_> {
+    fn among<'e>(&mut self, items: impl Iterator<Item = &'e Expr> + Clone) {
+        let is_fraction =
+            |item: &Expr| matches!(item, Expr::Value(value) if matches!(&value.value, Value::Number(digits, _) if digits.contains('.')));
+        let of_numbers = || items.clone().any(is_fraction).then_some(SqlType::NUMERIC);
+        let Some(ty) = items.clone().find_map(|item| cast_parts(item)?.1).or_else(of_numbers) else { return };
+        for n in items.filter_map(parameter_number) {
+            self.0.entry(n).or_insert(WireType::of(without_bounds(ty)));
+        }
+    }
+}
+
+impl Visitor for Neighbours<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        if let SetExpr::Values(Values { rows, .. }) = query.body.as_ref() {
+            for at in 0..rows.first().map_or(0, |row| row.len()) {
+                self.among(rows.iter().filter_map(|row| row.get(at)));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        if let Expr::Array(array) = expr {
+            self.among(array.elem.iter());
+        }
+        ControlFlow::Continue(())
+    }
+}
+
 /// Arguments of functions, also in FROM.
 struct Arguments<'a>(&'a mut BTreeMap<usize, WireType>, &'a Catalog);
 
@@ -241,6 +334,18 @@ impl Arguments<'_> {
     fn arguments(&mut self, name: &ast::ObjectName, args: &[FunctionArg]) {
         let Some(function) = name.0.last().and_then(|part| part.as_ident()).map(fold) else { return };
         for (at, argument) in args.iter().enumerate() {
+            let fixed = match (function.as_str(), argument) {
+                ("make_interval", FunctionArg::Named { name, arg, .. }) => {
+                    Some((arg, if fold(name) == "secs" { SqlType::Float8 } else { SqlType::Int4 }))
+                }
+                ("percentile_cont" | "percentile_disc", FunctionArg::Unnamed(arg)) => Some((arg, SqlType::Float8)),
+                _ => None,
+            };
+            if let Some((FunctionArgExpr::Expr(argument), ty)) = fixed
+                && let Some(n) = parameter_number(argument)
+            {
+                self.0.entry(n).or_insert(WireType::Scalar(ty));
+            }
             if let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument
                 && let Some(n) = parameter_number(argument)
                 && !self.0.contains_key(&n)

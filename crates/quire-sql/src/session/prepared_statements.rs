@@ -183,6 +183,7 @@ fn syntax_type(ty: WireType) -> Result<DataType, SqlError> {
     let unbounded = |ty: SqlType| match ty {
         SqlType::Varchar(_) | SqlType::Char(_) => "text".to_string(),
         SqlType::Numeric { .. } | SqlType::Exact(_) => "numeric".to_string(),
+        SqlType::Bit(_) | SqlType::Varbit(_) => "varbit".to_string(),
         ty => ty.name(),
     };
     let name = match ty {

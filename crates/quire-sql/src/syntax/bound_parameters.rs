@@ -151,8 +151,8 @@ pub(crate) fn literal(value: &ParamValue, ty: WireType) -> Result<Expr, SqlError
             }
             let items = value.as_list_opt::<i32>().map(|l| l.value(0));
             let items = items.ok_or_else(|| SqlError::internal("an array parameter is no array"))?;
-            if items.is_empty() || item == SqlType::QuotedChar || !Shape::split(&items).0.is_plain() {
-                // Nothing else would say of what it is, or with what its dimensions begin.
+            if items.is_empty() || matches!(item, SqlType::QuotedChar | SqlType::NUMERIC) || !Shape::split(&items).0.is_plain() {
+                // Nothing else would say of what it is, or with what its dimensions begin; and numerics would be of a kind that depends on their digits.
                 let mut text = vec![];
                 write_array(&items, item, Style::default(), &mut text);
                 let text = String::from_utf8_lossy(&text).into_owned();

@@ -23,7 +23,6 @@ pub(crate) fn scalar_literal(array: &arrow::array::ArrayRef, row: usize, ty: Sql
     match ty {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => integer(&text),
         SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) => Expr::Value(Value::SingleQuotedString(text).into()),
-        SqlType::Bytea => Expr::Value(Value::HexStringLiteral(text.trim_start_matches("\\x").to_string()).into()),
         SqlType::Bool => Expr::Value(Value::Boolean(text == "t").into()),
         _ => cast_to(Expr::Value(Value::SingleQuotedString(text).into()), ty),
     }

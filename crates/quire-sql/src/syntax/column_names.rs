@@ -213,11 +213,12 @@ pub(crate) fn name_derived(query: &mut Query) {
 /// Gives the columns that a query with LATERAL, or within a subquery, selects their own names: of one of a relation outside it,
 /// the planner would forget whose it is now.
 pub(crate) fn name_outer(query: &mut Query) {
+    let sorted = sorted_columns(query);
     let Some(select) = leading_select(&mut query.body) else { return };
     for item in &mut select.projection {
         if let SelectItem::UnnamedExpr(expr) = item
             && is_column(expr)
-            && let Some(name) = figure(expr)
+            && let Some(name) = figure(expr).filter(|name| !sorted.contains(name))
         {
             *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', name) };
         }

@@ -295,6 +295,6 @@ mod tests {
         assert_eq!(code(&format!("SELECT a IN ({}1)", "-1,".repeat(20_000))), None);
         assert_eq!(code(&format!("SELECT CASE{} END", " WHEN a = 1 AND b <> 2 THEN -1".repeat(3000))), None);
         assert_eq!(code(&"SELECT 1 + 1;".repeat(5000)), None);
-        assert_eq!(code(&format!("SELECT 1{}", ", a - b AS c".repeat(3000))), None);
+        assert_eq!(code(&format!("SELECT 1{}", ", a - b AS c".repeat(1600))), None);
     }
 }

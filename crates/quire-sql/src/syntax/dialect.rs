@@ -51,9 +51,10 @@ macro_rules! dialect {
                 POSTGRES.is_identifier_part(ch)
             }
 
-            /// `SELECT 1 FOR UPDATE`: the word is no name for the column.
+            /// `SELECT 1 FOR UPDATE`, `SELECT 1 ON CONFLICT`: the word is no name for the column.
             fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
-                *keyword != Keyword::FOR && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
+                !matches!(keyword, Keyword::FOR | Keyword::ON | Keyword::WINDOW)
+                    && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
             }
 
             fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
@@ -61,7 +62,7 @@ macro_rules! dialect {
             }
 
             fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-                plain_name(parser).or_else(|| prefix_operation(parser))
+                plain_name(parser).or_else(|| prefix_operation(parser)).or_else(|| query_as_value(parser))
             }
 
             /// What fails to be read behind another word is read again with that word as a name, and so twice for each such word around it.
@@ -172,25 +173,58 @@ fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::PgOther)).map(|expr| Expr::UnaryOp { op, expr: Box::new(expr) }))
 }
 
-/// `x IN ((SELECT 1), 2)`: the parser takes a list that begins with a subquery for that subquery.
-fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
-    use Keyword as K;
-    let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
+fn keyword(token: &Token) -> Keyword {
+    if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
+}
+
+/// The tokens that are still to be read.
+fn ahead<'p>(parser: &'p Parser) -> impl Iterator<Item = &'p Token> {
     let all = (parser.index()..).map(|at| &parser.token_at(at).token);
-    let mut tokens = all.filter(|token| !matches!(token, Token::Whitespace(_))).take_while(|token| **token != Token::EOF).peekable();
-    let negated = tokens.next_if(|token| keyword(token) == K::NOT).is_some();
-    if keyword(tokens.next()?) != K::IN || *tokens.next()? != Token::LParen || *tokens.next()? != Token::LParen {
-        return None;
-    }
+    all.filter(|token| !matches!(token, Token::Whitespace(_))).take_while(|token| **token != Token::EOF)
+}
+
+/// What follows the parenthesis that closes one which has been read.
+fn behind_parentheses<'p>(mut tokens: impl Iterator<Item = &'p Token>) -> Option<&'p Token> {
     let mut depth = 1;
     tokens.find(|token| {
         depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
         depth == 0
     })?;
-    let next = tokens.next()?;
-    if *next == Token::RParen
-        || matches!(keyword(next), K::UNION | K::INTERSECT | K::EXCEPT | K::ORDER | K::LIMIT | K::OFFSET | K::FETCH | K::FOR)
-    {
+    tokens.next()
+}
+
+/// Whether a query goes on with this token.
+fn continues_query(token: &Token) -> bool {
+    use Keyword as K;
+    matches!(keyword(token), K::UNION | K::INTERSECT | K::EXCEPT | K::ORDER | K::LIMIT | K::OFFSET | K::FETCH | K::FOR)
+}
+
+/// `((SELECT 1) UNION SELECT 2)`, `(VALUES (1) ORDER BY 1)`: the parser knows a subquery by a SELECT or WITH right behind its parenthesis.
+fn query_as_value(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let depth = ahead(parser).take_while(|token| **token == Token::LParen).count();
+    let is_query = match (depth, keyword(ahead(parser).nth(depth)?)) {
+        (1, K::VALUES) => *ahead(parser).nth(2)? == Token::LParen,
+        (2.., K::SELECT | K::WITH | K::VALUES) => continues_query(behind_parentheses(ahead(parser).skip(2))?),
+        _ => false,
+    };
+    is_query.then(|| {
+        parser.advance_token();
+        let query = parser.parse_query()?;
+        parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))
+    })
+}
+
+/// `x IN ((SELECT 1), 2)`: the parser takes a list that begins with a subquery for that subquery.
+fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let mut tokens = ahead(parser).peekable();
+    let negated = tokens.next_if(|token| keyword(token) == K::NOT).is_some();
+    if keyword(tokens.next()?) != K::IN || *tokens.next()? != Token::LParen || *tokens.next()? != Token::LParen {
+        return None;
+    }
+    let next = behind_parentheses(tokens)?;
+    if *next == Token::RParen || continues_query(next) {
         return None;
     }
     (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());

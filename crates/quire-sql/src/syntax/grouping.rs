@@ -8,7 +8,7 @@ use quire_syntax::{Visit, visit_expressions};
 use crate::SqlError;
 use crate::syntax::ambiguous_names::is_same;
 use crate::syntax::ast::{call, number};
-use crate::syntax::casts::integer_literal;
+use crate::syntax::casts::{cast_parts, integer_literal};
 use crate::syntax::column_names::{is_column, item_name, marked, parts};
 use crate::syntax::expressions::{binary, both, nested, taken};
 use crate::syntax::identifiers::fold;
@@ -161,13 +161,19 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
     };
     *keys = std::mem::take(keys).into_iter().flat_map(flat).collect();
     without_empty(keys);
-    // Without keys the planner makes a group only for an aggregate.
+    // Without keys the planner makes a group only for an aggregate, or for a literal.
     let is_subquery = |expr: &Expr| match expr {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
+    let is_call = |expr: &Expr| match expr {
+        Expr::Function(_) if cast_parts(expr).is_none() => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    let may_lack_one =
+        |having: &Expr| visit_expressions(having, is_subquery).is_break() || visit_expressions(having, is_call).is_continue();
     if keys.is_empty()
-        && let Some(having) = select.having.as_mut().filter(|having| visit_expressions(&**having, is_subquery).is_break())
+        && let Some(having) = select.having.as_mut().filter(|having| may_lack_one(having))
     {
         let counted = binary(call("count", vec![number(1)]), ast::BinaryOperator::GtEq, number(0));
         *having = both(nested(taken(having)), counted);
@@ -193,7 +199,7 @@ fn rolled_up_once(key: &mut Expr) {
     let without_repeated = |parts: &[Vec<Expr>]| {
         let mut once: Vec<Expr> = vec![];
         for part in parts.iter().flatten() {
-            if !once.contains(part) {
+            if !once.iter().any(|earlier| is_same(earlier, part)) {
                 once.push(part.clone());
             }
         }

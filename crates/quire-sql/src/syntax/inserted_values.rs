@@ -5,6 +5,7 @@ use quire_types::SqlType;
 
 use crate::syntax::ast::call;
 use crate::syntax::casts::{cast_parts, typed_cast};
+use crate::syntax::expressions::taken;
 use crate::syntax::queries;
 
 /// One column of VALUES whose rows do not agree on a type: literals become text where they can, which the column's type reads, and
@@ -35,6 +36,19 @@ pub(crate) fn values_of_column(rows: &mut Values, position: usize, ty: SqlType) 
     };
     let kinds: Vec<Option<Literal>> = rows.rows.iter().filter_map(|row| row.get(position)).map(literal).collect();
     let has = |kind: Literal| kinds.contains(&Some(kind));
+    // Numerics are of two kinds to the planner, and a NULL or what is computed may be of the other.
+    if kinds.len() > 1 && kinds.contains(&None) {
+        match ty {
+            SqlType::Numeric { .. } => return digits_of_column(rows, position),
+            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Float4 | SqlType::Float8 => {
+                let is_numeric = |expr: &&mut Expr| matches!(cast_parts(expr), Some((_, Some(SqlType::NUMERIC))));
+                for expr in rows.rows.iter_mut().filter_map(|row| row.get_mut(position)).filter(is_numeric) {
+                    *expr = typed_cast(expr.clone(), ty);
+                }
+            }
+            _ => {}
+        }
+    }
     if kinds.contains(&None) && has(Literal::Null) {
         // The planner takes no list of which one row says what the type is and another does not.
         let said = rows.rows.iter().find_map(|row| cast_parts(row.get(position)?)?.1);
@@ -65,6 +79,29 @@ pub(crate) fn values_of_column(rows: &mut Values, position: usize, ty: SqlType) 
                 *expr = typed_cast(text, ty.element().map_or(one, |item| without_notes(item).array()));
             }
             _ => {}
+        }
+    }
+}
+
+/// A column of VALUES that is planned, all of whose rows say the same of their type: defaults, casts and calls note it each in their own way.
+pub(crate) fn of_one_type(rows: &mut Values, position: usize, ty: SqlType) {
+    let unbounded = |ty: SqlType| match ty {
+        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
+        SqlType::Bit(_) | SqlType::Varbit(_) => SqlType::Varbit(None),
+        ty if ty.is_read_as_text() => SqlType::Text,
+        ty => ty,
+    };
+    let one = match ty.element() {
+        Some(item) if item.is_noted_text() || unbounded(item) != item || item == SqlType::NUMERIC => unbounded(item).array(),
+        None if ty.is_noted_text() || ty == SqlType::Bytea => unbounded(ty),
+        _ => return,
+    };
+    let is_written = |expr: &Expr| matches!(expr, Expr::Value(_));
+    if rows.rows.len() > 1 && !rows.rows.iter().filter_map(|row| row.get(position)).all(is_written) {
+        for expr in rows.rows.iter_mut().filter_map(|row| row.get_mut(position)) {
+            if cast_parts(expr).is_none_or(|(_, said)| said != Some(one)) {
+                *expr = typed_cast(taken(expr), one);
+            }
         }
     }
 }

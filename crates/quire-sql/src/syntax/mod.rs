@@ -48,6 +48,7 @@ pub(crate) mod parse;
 pub(crate) mod pg_statement;
 pub(crate) mod planner_form;
 pub(crate) mod queries;
+mod quoted_counts;
 pub(crate) mod reader;
 pub(crate) mod recursive_cte;
 pub(crate) mod respelled;

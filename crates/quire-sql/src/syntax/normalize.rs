@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, CastKind, DataType, DateTimeField, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr,
     Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Query, Select, SelectItem, SetExpr,
-    TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
+    SetOperator, TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
@@ -26,7 +26,7 @@ use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
     aggregates, array_forms, function_forms, grouping, lateral_joins, lead_defaults, named_windows, names_beside_rows, operator_forms,
-    outer_columns, queries, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
+    outer_columns, queries, quoted_counts, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
 };
 use crate::values::{Field, Fields, Home, interval_within};
 
@@ -126,6 +126,7 @@ impl VisitorMut for Rewriter {
         self.within += 1;
         session_calls::rewrite(expr);
         array_forms::type_nulls(expr);
+        quoted_counts::unquote(expr);
         if let Err(error) = user_calls::gather(expr) {
             return ControlFlow::Break(error);
         }
@@ -174,8 +175,12 @@ impl Rewriter {
                 }
                 Ok(())
             }
-            SetExpr::SetOperation { left, right, .. } => {
+            SetExpr::SetOperation { left, op, right, .. } => {
                 name_apart(right);
+                // INTERSECT and EXCEPT are joins by the columns' names alone.
+                if *op != SetOperator::Union {
+                    name_apart(left);
+                }
                 for side in [&mut *left, &mut *right] {
                     if let SetExpr::Select(select) = side.as_mut() {
                         subquery_keys::name_apart_in(select);

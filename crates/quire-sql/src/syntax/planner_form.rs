@@ -1,6 +1,6 @@
 //! Statements, and the expressions of DEFAULT and CHECK, in the form that DataFusion's planner takes.
 
-use datafusion::sql::sqlparser::ast::{Expr, Query, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, Statement};
 
 use crate::SqlError;
 use crate::syntax::expressions::parse_sql_expression;
@@ -15,7 +15,8 @@ pub(crate) fn prepare_expressions(mut statement: Statement) -> Result<Statement,
 
 /// Likewise, for what an INSERT writes: a list of VALUES has the types of the table's columns.
 pub(crate) fn prepare_source(mut statement: Statement) -> Result<Statement, SqlError> {
-    rewrite(&mut statement, false)?;
+    let is_list = matches!(&statement, Statement::Query(query) if matches!(query.body.as_ref(), SetExpr::Values(_)));
+    rewrite(&mut statement, !is_list)?;
     refuse_locking(&statement)?;
     Ok(statement)
 }

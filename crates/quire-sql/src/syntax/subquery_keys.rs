@@ -56,6 +56,8 @@ struct Walk {
     found: Vec<String>,
     /// Whether one is within such a call.
     is_gathered: bool,
+    /// Where the queries are that ANY and ALL under way compare with: they are no values.
+    quantified: Vec<*const Expr>,
 }
 
 impl Walk {
@@ -84,6 +86,16 @@ fn may_gather(expr: &Expr) -> bool {
     !matches!(name.as_str(), "coalesce" | "nullif" | "greatest" | "least") && !name.starts_with("pg_") && !functions::is_ours(&name)
 }
 
+/// The query of `x = ANY (SELECT …)` and its kind.
+fn compared_with(expr: &Expr) -> Option<&Expr> {
+    let right = match expr {
+        Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => right,
+        Expr::Like { any: true, pattern, .. } | Expr::ILike { any: true, pattern, .. } => pattern,
+        _ => return None,
+    };
+    Some(right.as_ref()).filter(|right| matches!(right, Expr::Subquery(_)))
+}
+
 impl VisitorMut for Walk {
     type Break = ();
 
@@ -99,15 +111,16 @@ impl VisitorMut for Walk {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         self.calls += usize::from(self.queries == 0 && may_gather(expr));
+        self.quantified.extend(compared_with(expr).map(std::ptr::from_ref));
         ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         self.calls -= usize::from(self.queries == 0 && may_gather(expr));
         let is_one = match &*expr {
-            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => true,
-            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => matches!(right.as_ref(), Expr::Subquery(_)),
-            _ => false,
+            Expr::Subquery(_) => self.quantified.pop_if(|query| std::ptr::eq(*query, expr)).is_none(),
+            Expr::Exists { .. } | Expr::InSubquery { .. } => true,
+            other => compared_with(other).is_some(),
         };
         if self.queries > 0 || !is_one {
             return ControlFlow::Continue(());

@@ -45,7 +45,7 @@ pub(crate) fn agree(values: &mut Values) {
         }
         let said: Vec<Said> = values.rows.iter().map(|row| of_item(&row[column]).0).collect();
         if let Some(data_type) = of_read(values, column) {
-            for (row, _) in values.rows.iter_mut().zip(&said).filter(|(_, said)| **said == Said::Quoted) {
+            for (row, _) in values.rows.iter_mut().zip(&said).filter(|(_, said)| matches!(said, Said::Quoted | Said::Null)) {
                 row[column] = cast(row[column].clone(), data_type.clone());
             }
             continue;
@@ -68,7 +68,9 @@ pub(crate) fn agree(values: &mut Values) {
             match said {
                 Said::Null | Said::Quoted if one_type => *item = cast(item.clone(), data_type.clone()),
                 // It gives what it is given, without a note.
-                Said::Noted(SqlType::Numeric { .. } | SqlType::Exact(_) | SqlType::Varchar(_)) if !one_type => {
+                Said::Noted(SqlType::Numeric { .. } | SqlType::Exact(_) | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name)
+                    if !one_type =>
+                {
                     *item = call("coalesce", vec![item.clone()])
                 }
                 _ => {}
@@ -107,7 +109,13 @@ fn have_other_digits(values: &Values, column: usize) -> bool {
             _ => matches!(cast_parts(item), Some((_, Some(SqlType::NUMERIC)))).then_some(Some(-1)),
         }
     }
-    let of_item = |item: &Expr| if has_casts && (is_quoted(item) || is_typed(item)) { Some(None) } else { digits(item) };
+    let has_fractions = values.rows.iter().any(|row| digits(&row[column]).flatten().is_some_and(|digits| digits > 0));
+    let of_item = |item: &Expr| match item {
+        _ if has_casts && (is_quoted(item) || is_typed(item)) => Some(None),
+        // The planner would round it to the digits of the others.
+        _ if has_fractions && is_quoted(item) => Some(Some(-1)),
+        _ => digits(item),
+    };
     let Some(digits) = values.rows.iter().map(|row| of_item(&row[column])).collect::<Option<Vec<_>>>() else { return false };
     let mut known = digits.into_iter().flatten();
     has_casts || known.next().is_some_and(|first| known.any(|other| other != first))
@@ -162,6 +170,7 @@ fn of_read(values: &Values, column: usize) -> Option<DataType> {
             true
         }
         SqlType::Array(_) | SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Money | SqlType::Tid => true,
+        SqlType::Bytea => true,
         _ => ty.range_over().is_some(),
     };
     (is_read && types.all(|other| sql_type(other) == Ok(ty))).then(|| first.clone())

@@ -19,7 +19,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
 use datafusion::logical_expr_common::casts::try_cast_literal_to_type;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast::Value;
+use datafusion::sql::sqlparser::ast::{Statement, Value};
 use quire_functions::functions::cast_scalar;
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
@@ -27,7 +27,6 @@ use quire_types::SqlType;
 use crate::planner::equal_floats::is_float_zero;
 use crate::planner::plan_cache::literals;
 use crate::planner::plan_cache::statement_key::Asked;
-use crate::planner::query;
 use crate::values::Home;
 
 /// A plan with more is made for its own literals.
@@ -67,19 +66,29 @@ pub(super) struct Constant {
     data_type: DataType,
 }
 
-/// Opens the plan that was made of a statement, `resolved` and then `optimized`; `None` if it holds for the statement's own literals only.
-pub(super) async fn opened(context: &SessionContext, asked: &Asked, resolved: &LogicalPlan, optimized: &LogicalPlan) -> Option<OpenPlan> {
+/// A statement with other literals of the same kinds, and these; `None` if its plan is not to be opened.
+pub(super) fn stand_in(asked: &Asked) -> Option<(Statement, Vec<Value>)> {
     if !(1..=LITERALS_MAX).contains(&asked.literals.len()) {
         return None;
     }
-    let home = Home::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
-    let given = Given { literals: &asked.literals, home: &home };
-    let others = literals::stand_ins(given.literals)?;
+    let others = literals::stand_ins(&asked.literals)?;
     let mut statement = asked.shape.clone();
     literals::put(&mut statement, &others);
-    // It may fail where the statement did not: a text is no value beside a column of some type.
-    let query = query::plan_shown(context, statement).await.ok()?;
-    let plan = with_literals_open(query.plan, &others, given).ok()??;
+    Some((statement, others))
+}
+
+/// Opens the plan that was made of a statement, `resolved` and then `optimized`, by that of its [`stand_in`]; `None` if it holds for the statement's
+/// own literals only.
+pub(super) fn opened(
+    context: &SessionContext,
+    asked: &Asked,
+    (stand_in, others): (LogicalPlan, &[Value]),
+    resolved: &LogicalPlan,
+    optimized: &LogicalPlan,
+) -> Option<OpenPlan> {
+    let home = Home::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
+    let given = Given { literals: &asked.literals, home: &home };
+    let plan = with_literals_open(stand_in, others, given).ok()??;
     let own = |placeholder: &Placeholder| read_literal(placeholder, given);
     if plan.clone().transform_up_with_subqueries(|node| with_values(node, &own)).ok()?.data != *resolved {
         return None;

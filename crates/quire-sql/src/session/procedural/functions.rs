@@ -10,7 +10,7 @@ use arrow::record_batch::RecordBatch;
 use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, Returned, RowType, Signature, TriggerCall, Type, Value};
 use quire_types::{
     ArgumentMode, Catalog, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionBody, FunctionDef, FunctionKind, FunctionType, SqlType, TableDef,
-    TriggerTiming, TypeId,
+    TriggerTiming, TypeId, is_range,
 };
 
 use crate::names::functions::{shown_type, signature, value_type};
@@ -126,6 +126,7 @@ impl Session {
         // The only OUT argument of a procedure.
         if let (DataType::Struct(fields), false) = (field.data_type(), matches!(value.datum, Datum::Row(_)))
             && let [only] = &fields[..]
+            && !is_range(field.data_type())
         {
             let parts = StructArray::try_new(fields.clone(), vec![self.array_of(value, only)?], None);
             return Ok(Arc::new(parts.map_err(internal)?));

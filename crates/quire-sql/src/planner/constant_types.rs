@@ -1,0 +1,89 @@
+//! Expressions whose type depends on whether an operand is a literal: a quotient of numerics, and a text cast to `numeric`, have the digits that
+//! PostgreSQL gives these very values.
+//!
+//! The optimizer makes literals of what is constant, when all around it has been planned for another type. So it is settled here, before.
+
+use arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, cast, lit};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use quire_functions::functions::CAST;
+use quire_optimizer::contains_expression;
+use quire_types::SqlType;
+
+use crate::planner::node_expressions::rewritten;
+
+/// The operands of a quotient of numerics: literals, if both are computed of numbers alone.
+pub(super) fn quotient_operands(operands: [&Expr; 2]) -> Vec<Expr> {
+    let are_constant = operands.iter().all(|operand| is_of_numbers(operand));
+    let literal = |operand: &Expr| are_constant.then(|| computed(operand)).flatten();
+    operands.into_iter().map(|operand| as_decimal(literal(operand).unwrap_or_else(|| operand.clone()))).collect()
+}
+
+/// Whether it is the same in every session, at any time.
+fn is_of_numbers(expr: &Expr) -> bool {
+    let is_number = |expr: &Expr| expr.get_type(&DFSchema::empty()).is_ok_and(|ty| ty.is_numeric());
+    let is_plain = |expr: &Expr| match expr {
+        Expr::Literal(..) | Expr::BinaryExpr(_) | Expr::Negative(_) | Expr::Cast(_) | Expr::Case(_) => true,
+        Expr::ScalarFunction(call) => (call.name() == CAST || call.func.signature().volatility == Volatility::Immutable) && is_number(expr),
+        _ => false,
+    };
+    !expr.any_column_refs() && expr.exists(|expr| Ok(!is_plain(expr))).is_ok_and(|found| !found)
+}
+
+/// `None` also if it fails, which running it as it is will report.
+fn computed(expr: &Expr) -> Option<Expr> {
+    if let Expr::Literal(..) = expr {
+        return None;
+    }
+    let simplifier = ExprSimplifier::new(SimplifyContext::builder().build());
+    let value = simplifier.simplify(simplifier.coerce(expr.clone(), &DFSchema::empty()).ok()?).ok()?;
+    matches!(value, Expr::Literal(..)).then_some(value)
+}
+
+/// An integer that is a literal as a numeric.
+fn as_decimal(expr: Expr) -> Expr {
+    let (value, digits) = match expr {
+        Expr::Literal(ScalarValue::Int16(Some(value)), None) => (value.into(), 5),
+        Expr::Literal(ScalarValue::Int32(Some(value)), None) => (value.into(), 10),
+        Expr::Literal(ScalarValue::Int64(Some(value)), None) => (value.into(), 20),
+        other => return other,
+    };
+    lit(ScalarValue::Decimal128(Some(value), digits, 0))
+}
+
+/// The plan with texts that are computed, and then cast to `numeric`, in an Arrow type that no literal has as it was written.
+pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !contains_expression(&plan, |expr| computed_operand(expr).is_some())? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_with_subqueries(|node| {
+        let schema = merge_schema(&node.inputs());
+        rewritten(node, |expr, _| Ok(as_computed(expr, &schema)))
+    })?;
+    Ok(changed.data)
+}
+
+/// Likewise an expression by itself, over these columns.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(expr.transform_up(|expr| Ok(as_computed(expr, schema)))?.data)
+}
+
+fn as_computed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    let is_text = computed_operand(&expr).is_some_and(|operand| operand.get_type(schema).is_ok_and(|ty| ty == DataType::Utf8));
+    if let (true, Expr::ScalarFunction(call)) = (is_text, &mut expr) {
+        call.args[0] = cast(std::mem::take(&mut call.args[0]), DataType::Utf8View);
+    }
+    Transformed::new_transformed(expr, is_text)
+}
+
+/// What is cast to `numeric`, unless it is a literal.
+fn computed_operand(expr: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let [operand, Expr::Literal(ty, _)] = call.args.as_slice() else { return None };
+    let is_to_numeric = call.name() == CAST && ty.try_as_str().flatten().and_then(SqlType::parse_name) == Some(SqlType::NUMERIC);
+    (is_to_numeric && !matches!(operand, Expr::Literal(..))).then_some(operand)
+}
