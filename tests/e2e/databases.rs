@@ -71,3 +71,30 @@ async fn a_database_goes_with_all_that_is_in_it() -> Result<()> {
     ensure!(one(&shop, "SHOW timezone").await? == "Asia/Tokyo");
     Ok(())
 }
+
+#[tokio::test]
+async fn default_privileges_are_those_of_one_database() -> Result<()> {
+    const MAY_READ: &str = "SELECT has_table_privilege('app', 't', 'SELECT') || ' ' || count(*) FROM pg_default_acl";
+    let mut quire = Quire::dev().await?;
+    let first = quire.connect().await?;
+    first.batch_execute("CREATE DATABASE shop").await?;
+    first.batch_execute("CREATE ROLE app").await?;
+    let grant =
+        "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO app; ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO app";
+    quire.connect_in(0, "shop").await?.batch_execute(grant).await?;
+    quire.stop().await?;
+    quire.restart().await?;
+
+    let (first, shop) = (quire.connect().await?, quire.connect_in(0, "shop").await?);
+    for (client, expected) in [(&first, "false 0"), (&shop, "true 2")] {
+        client.batch_execute("CREATE TABLE t (a int)").await?;
+        assert_eq!(one(client, MAY_READ).await?, expected);
+    }
+    first.batch_execute("DROP OWNED BY app").await?;
+    assert_eq!(one(&shop, MAY_READ).await?, "true 2");
+    // They go with their database, for good.
+    first.batch_execute("DROP DATABASE shop WITH (FORCE)").await?;
+    quire.stop().await?;
+    quire.restart().await?;
+    Ok(quire.connect().await?.batch_execute("DROP ROLE app").await?)
+}

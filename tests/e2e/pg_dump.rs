@@ -139,3 +139,42 @@ async fn a_dump_has_each_thing_behind_those_that_it_needs() -> Result<()> {
         SELECT viewname FROM pg_views WHERE definition LIKE '%quire%' AND schemaname = 'public';";
     check(database, look).await
 }
+
+#[tokio::test]
+async fn a_dump_leaves_out_what_extensions_bring() -> Result<()> {
+    let database = "
+        CREATE SCHEMA added;
+        SELECT format('CREATE EXTENSION %I SCHEMA added', name) FROM pg_available_extensions WHERE installed_version IS NULL \\gexec
+        CREATE TABLE t (room int, during tsrange, name text, mail added.citext, UNIQUE (name) INCLUDE (room),
+            EXCLUDE USING gist (room added.gist_int4_ops WITH =, during WITH &&));
+        CREATE INDEX ON t USING gin (name added.gin_trgm_ops);
+        CREATE INDEX ON t USING bloom (room);
+        SET search_path = public, added;
+        CREATE TABLE u (id uuid DEFAULT uuid_generate_v5(uuid_ns_dns(), 'a'), mail citext CHECK (mail <> 'NONE'), tags hstore);
+        CREATE VIEW tagged AS SELECT id, digest(tags -> 'a', 'md5') FROM u WHERE tags ? 'a';
+        CREATE MATERIALIZED VIEW empty AS SELECT room FROM t WITH NO DATA;";
+    let look = "
+        SELECT extname, extnamespace::regnamespace FROM pg_extension ORDER BY 1;
+        SELECT indexdef FROM pg_indexes WHERE tablename = 't' ORDER BY 1;
+        INSERT INTO u (tags) VALUES ('a => 1'); SELECT * FROM tagged;
+        SELECT ispopulated FROM pg_matviews;";
+    check(database, look).await
+}
+
+#[tokio::test]
+async fn a_snapshot_that_was_exported_is_read_by_others() -> Result<()> {
+    let quire = Quire::dev().await?;
+    psql(&quire, "CREATE TABLE t AS SELECT 'early' AS a")?;
+    let exporter = quire.connect().await?;
+    exporter.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+    let snapshot: String = exporter.query_one("SELECT pg_export_snapshot()", &[]).await?.get(0);
+    psql(&quire, "UPDATE t SET a = 'late'")?;
+
+    let folder = tempfile::tempdir()?;
+    let mut dump = client("pg_dump", &quire)?;
+    let dump = dump.args(["--jobs", "2", "--format", "directory", "--snapshot", &snapshot, "--file"]).arg(folder.path()).output()?;
+    ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
+    let script = String::from_utf8(Command::new("pg_restore").args(["--file", "-"]).arg(folder.path()).output()?.stdout)?;
+    assert!(script.contains("\nearly\n") && !script.contains("\nlate\n"), "{script}");
+    Ok(())
+}

@@ -1,5 +1,7 @@
 //! Ordinary statements over a column of each type, with literals and with parameters that have no type: the random ones know only a few types.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use quire_tests::Quire;
 
@@ -63,7 +65,9 @@ const TYPES: &[(&str, &str, &str)] = &[
 
 /// Compares all statements that PostgreSQL answers, or a share of them.
 pub(crate) async fn run(is_short: bool) -> Result<()> {
-    let mut servers = Servers::start(Quire::builder().allow_log("").start().await?).await?;
+    // The first statements read the delta, the others segments.
+    let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
+    let mut servers = Servers::start(quire.start().await?).await?;
     servers.on_both(DEFINED).await?;
     let forms: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with("--")).collect();
     let (mut compared, mut found) = (0, 0);

@@ -382,7 +382,9 @@ fn access_objection(catalog: &Catalog, change: &AccessChange) -> Option<String> 
         }
         AccessChange::Owner { of, now, .. } => catalog.has_target(*of) && is_role(now),
         AccessChange::Grants { on, now, .. } => catalog.has_target(*on) && are_roles(now),
-        AccessChange::Defaults { of, now, .. } => is_role(&of.owner) && are_roles(now),
+        AccessChange::Defaults { of, now, .. } => {
+            is_role(&of.owner) && are_roles(now) && of.database.is_none_or(|id| catalog.databases.contains_key(&id))
+        }
     };
     (!valid).then(|| "a role, or what its rights are on, is gone or in use".to_string())
 }

@@ -31,7 +31,7 @@ impl Level {
     /// geometric types, `oid`, `name` and `"char"`, and of times with fewer digits; domains in composite types, ranges that users define. Functions,
     /// triggers, views WITH CHECK OPTION, schemas under other names. Partitions and inheritance.
     pub const FIFTH: Level = Level(5);
-    /// Columns of `regclass` and its kind.
+    /// Columns of `regclass` and its kind. Materialized views that are known to be WITH NO DATA. Default privileges of one database.
     pub const SIXTH: Level = Level(6);
     /// The newest that this version knows.
     pub const NEWEST: Level = Level::SIXTH;
@@ -73,6 +73,7 @@ impl Level {
             }
             CatalogChange::CreateView { view, .. } => {
                 let of_options = match view.options {
+                    ViewOptions { unpopulated: true, .. } => Level::SIXTH,
                     ViewOptions { check: Some(_), .. } => Level::FIFTH,
                     options if options == ViewOptions::default() => Level::FIRST,
                     _ => Level::FOURTH,
@@ -95,6 +96,7 @@ impl Level {
             CatalogChange::Access(
                 AccessChange::Owner { of: RightsTarget::Function(_), .. } | AccessChange::Grants { on: RightsTarget::Function(_), .. },
             ) => Level::FIFTH,
+            CatalogChange::Access(AccessChange::Defaults { of, .. }) if of.database.is_some() => Level::SIXTH,
             CatalogChange::Access(_) => Level::SECOND,
             CatalogChange::Type(change) => {
                 let is_range = |ty: &Arc<TypeDef>| matches!(ty.kind, TypeKind::Range(_) | TypeKind::Multirange(_));

@@ -304,6 +304,7 @@ impl From<&t::ViewDef> for p::ViewDef {
             security_barrier: view.options.security_barrier,
             security_invoker: view.options.security_invoker,
             check: view_check_to_wire(view.options.check),
+            unpopulated: view.options.unpopulated,
         }
     }
 }
@@ -324,6 +325,7 @@ impl TryFrom<p::ViewDef> for t::ViewDef {
                 security_barrier: view.security_barrier,
                 security_invoker: view.security_invoker,
                 check: view_check_from_wire(view.check)?,
+                unpopulated: view.unpopulated,
             },
         })
     }

@@ -273,6 +273,8 @@ pub struct ViewOptions {
     pub security_invoker: bool,
     /// WITH CHECK OPTION: what is written through the view must show in it.
     pub check: Option<ViewCheck>,
+    /// Of the query of a materialized view: it was last made or refreshed WITH NO DATA.
+    pub unpopulated: bool,
 }
 
 /// Which conditions a row must meet that is written through a view.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::{BitAnd, BitOr, Not};
+use std::sync::Arc;
 
 use crate::{Catalog, ColumnId, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionId, PUBLIC, RoleId, SchemaId, TableId, TypeId};
 
@@ -274,11 +275,28 @@ impl Catalog {
         Cow::Owned(grants)
     }
 
+    /// What ALTER DEFAULT PRIVILEGES is about when it is said in this database.
+    pub fn defaults_for(&self, owner: RoleId, schema: Option<SchemaId>, kind: ObjectKind) -> DefaultsFor {
+        DefaultsFor { owner, schema, database: schema.is_none().then_some(self.database), kind }
+    }
+
+    /// The default privileges that count in this database.
+    pub fn own_defaults(&self) -> impl Iterator<Item = (&DefaultsFor, &Arc<[Grant]>)> {
+        self.access.defaults.iter().filter(|(of, _)| match (of.schema, of.database) {
+            (Some(schema), _) => self.schemas.contains_key(&schema),
+            (None, Some(database)) => database == self.database,
+            (None, None) => !self.access.defaults.contains_key(&self.defaults_for(of.owner, None, of.kind)),
+        })
+    }
+
+    fn defaults_in(&self, owner: RoleId, schema: Option<SchemaId>, kind: ObjectKind) -> Option<&Arc<[Grant]>> {
+        self.own_defaults().find(|(of, _)| (of.owner, of.schema, of.kind) == (owner, schema, kind)).map(|(_, grants)| grants)
+    }
+
     /// What something that a role makes begins with; `None` when that is as for everybody.
     pub fn grants_for_new(&self, owner: RoleId, schema: Option<SchemaId>, kind: ObjectKind) -> Option<Vec<Grant>> {
-        let defaults = &self.access.defaults;
-        let general = defaults.get(&DefaultsFor { owner, schema: None, kind });
-        let of_schema = schema.and_then(|schema| defaults.get(&DefaultsFor { owner, schema: Some(schema), kind }));
+        let general = self.defaults_in(owner, None, kind);
+        let of_schema = schema.and_then(|schema| self.defaults_in(owner, Some(schema), kind));
         let first = kind.first_grants(owner);
         let mut grants = general.map_or_else(|| first.clone(), |grants| grants.to_vec());
         for grant in of_schema.into_iter().flat_map(|grants| grants.iter()) {
@@ -391,6 +409,7 @@ impl Catalog {
         access.owners.retain(|target, _| self.has_target(*target));
         access.grants.retain(|target, _| self.has_target(*target));
         access.defaults.retain(|of, _| of.schema.is_none_or(|schema| self.schemas.contains_key(&schema)));
+        access.defaults.retain(|of, _| of.database.is_none_or(|database| self.databases.contains_key(&database)));
         self.access = access;
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::{Grant, ObjectKind, RightsTarget, RoleId, SchemaId, TableId};
+use crate::{DatabaseId, Grant, ObjectKind, RightsTarget, RoleId, SchemaId, TableId};
 
 /// The role that is there from the start: a superuser, and the owner of all that has no other. Its id is Postgres' oid of such a role.
 pub const FIRST_ROLE: (RoleId, &str) = (RoleId(10), "quire");
@@ -79,8 +79,10 @@ pub struct Membership {
 pub struct DefaultsFor {
     /// Who makes them.
     pub owner: RoleId,
-    /// Where; `None` is everywhere.
+    /// In which schema; `None` is in any.
     pub schema: Option<SchemaId>,
+    /// In which database, where no schema says it. What was said below level 6 has none: it counts in each that says nothing else.
+    pub database: Option<DatabaseId>,
     /// What they are.
     pub kind: ObjectKind,
 }

@@ -211,7 +211,10 @@ impl Choosing {
             }
             _ => return self.inner.invoke_with_args(args),
         }
-        let mut arrays = args.args.iter().map(|value| value.to_array(args.number_rows));
+        let mut arrays = args
+            .args
+            .iter()
+            .map(|value| Ok::<_, DataFusionError>(cast(&value.to_array(args.number_rows)?, args.return_field.data_type())?));
         let first = arrays.next().ok_or_else(|| DataFusionError::Internal("coalesce has an argument".into()))??;
         let found = arrays.try_fold(first, |found, next| Ok::<_, DataFusionError>(zip(&is_not_null(&found)?, &found, &next?)?))?;
         Ok(ColumnarValue::Array(found))

@@ -150,6 +150,7 @@ impl From<&t::AccessChange> for p::AccessChange {
             t::AccessChange::Defaults { of, was, now } => Change::Defaults(Defaults {
                 owner: of.owner.0,
                 schema: of.schema.map(|schema| schema.0),
+                database: of.database.map(|database| database.0),
                 kind: kind_to_wire(of.kind),
                 was: was.as_ref().map(grants_to_wire),
                 now: now.as_ref().map(grants_to_wire),
@@ -188,6 +189,7 @@ impl TryFrom<p::AccessChange> for t::AccessChange {
                 of: t::DefaultsFor {
                     owner: t::RoleId(changed.owner),
                     schema: changed.schema.map(t::SchemaId),
+                    database: changed.database.map(t::DatabaseId),
                     kind: kind_from_wire(changed.kind)?,
                 },
                 was: changed.was.map(grants_from_wire),

@@ -287,7 +287,8 @@ fn access() -> Vec<CatalogChange> {
     let grant = |to: u32| Grant { to: RoleId(to), by: RoleId(10), rights: Rights::SELECT | Rights::INSERT, grantable: Rights::SELECT };
     let (none, some): (Arc<[Grant]>, Arc<[Grant]>) = (vec![].into(), vec![grant(0), grant(16_400)].into());
     let target = RightsTarget::Column(TableId(20_000), ColumnId(4));
-    let defaults = DefaultsFor { owner: RoleId(10), schema: Some(SchemaId(2200)), kind: ObjectKind::Sequence };
+    let defaults =
+        DefaultsFor { owner: RoleId(10), schema: Some(SchemaId(2200)), database: Some(DatabaseId(5)), kind: ObjectKind::Sequence };
     let changes = [
         AccessChange::Role { was: None, now: Some(Arc::new(role.clone())) },
         AccessChange::Role { was: Some(Arc::new(role)), now: None },
@@ -332,7 +333,12 @@ fn log_entries_round_trip() {
                         name: "t".into(),
                         columns: vec![(ColumnId(1), "a".into())],
                     }],
-                    options: ViewOptions { security_barrier: true, security_invoker: false, check: Some(ViewCheck::Cascaded) },
+                    options: ViewOptions {
+                        security_barrier: true,
+                        security_invoker: false,
+                        check: Some(ViewCheck::Cascaded),
+                        unpopulated: true,
+                    },
                 },
                 replace: true,
             },

@@ -6,6 +6,8 @@ use quire_client::PastPoint;
 use quire_functions::values::{Home, parse_text, write_timestamp_in};
 use quire_types::{LogTime, Lsn, SqlType};
 
+use crate::SqlError;
+
 /// Before a number that is no time.
 const LSN: &str = "lsn";
 
@@ -28,6 +30,20 @@ pub(crate) fn normalized(text: &str, home: &Home<'_>) -> Option<String> {
 /// The point that a kept value stands for; `None` is now.
 pub(crate) fn point(kept: &str) -> Option<PastPoint> {
     read(kept, &Home::new("UTC", 0))
+}
+
+/// What `pg_export_snapshot` calls the point.
+pub(crate) fn exported(lsn: Lsn) -> String {
+    format!("{:08X}-{:08X}-1", lsn.0 >> 32, lsn.0 & u64::from(u32::MAX))
+}
+
+/// The setting for a point of such a name; 22023 for another text.
+pub(crate) fn imported(name: &str) -> Result<String, SqlError> {
+    let lsn = u64::from_str_radix(&name.strip_suffix("-1").unwrap_or_default().replace('-', ""), 16).ok().map(Lsn);
+    match lsn.filter(|lsn| exported(*lsn) == name) {
+        Some(lsn) => Ok(format!("{LSN} {lsn}")),
+        None => Err(SqlError::new("22023", format!("invalid snapshot identifier: \"{name}\""))),
+    }
 }
 
 fn read(text: &str, home: &Home<'_>) -> Option<PastPoint> {

@@ -182,8 +182,8 @@ impl StatementContext {
             AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
                 self.drop_constraint(alteration, &name, if_exists, is_cascade(drop_behavior), transaction)?;
             }
-            // Storage has no parameters.
-            AlterTableOperation::SetOptionsParens { .. } | AlterTableOperation::ReplicaIdentity { .. } => {}
+            // Nobody subscribes to changes.
+            AlterTableOperation::ReplicaIdentity { .. } => {}
             AlterTableOperation::DisableTrigger { name } => {
                 self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
             }
@@ -476,10 +476,7 @@ fn pass(operation: &AlterTableOperation) -> u8 {
 fn is_of_names(operation: &AlterTableOperation) -> bool {
     matches!(
         operation,
-        AlterTableOperation::RenameTable { .. }
-            | AlterTableOperation::RenameColumn { .. }
-            | AlterTableOperation::OwnerTo { .. }
-            | AlterTableOperation::SetOptionsParens { .. }
+        AlterTableOperation::RenameTable { .. } | AlterTableOperation::RenameColumn { .. } | AlterTableOperation::OwnerTo { .. }
     )
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, TableDef};
+use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, TableDef};
 
 use crate::SqlError;
 use crate::ddl::alter_table::check_free;
@@ -207,6 +207,12 @@ impl StatementContext {
             |what: &str| SqlError::new("42809", what).with_detail("Cannot create a primary key or unique constraint using such an index.");
         let columns = match &def.constraints[position].kind {
             ConstraintKind::Index { columns, unique: true, form: None } => columns.clone(),
+            // A constraint keeps no parameters of storage.
+            ConstraintKind::Index { columns, unique: true, form: Some(form) }
+                if IndexForm { options: vec![], ..form.as_ref().clone() } == IndexForm::over(columns) =>
+            {
+                columns.clone()
+            }
             ConstraintKind::Index { unique: false, .. } => return Err(refused(&format!("\"{index}\" is not a unique index"))),
             _ => return Err(refused(&format!("index \"{index}\" has more than columns in their usual order"))),
         };

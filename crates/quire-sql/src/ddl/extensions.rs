@@ -1,22 +1,65 @@
-//! CREATE EXTENSION and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
+//! CREATE, ALTER and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
 
-use datafusion::sql::sqlparser::ast::{CreateExtension, DropExtension, Ident, ReferentialAction};
+use datafusion::sql::sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TypeId};
 
-use crate::base::builtin::{EXTENSIONS, PLPGSQL, extension};
+use crate::base::builtin::{EXTENSIONS, Extension, PLPGSQL, extension};
 use crate::dml::response::Response;
 use crate::names::extension_types;
 use crate::planner::statement_context::StatementContext;
+use crate::syntax::extensions::{ExtensionAction, ExtensionStatement};
 use crate::syntax::identifiers::fold;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
 impl StatementContext {
-    pub(crate) fn create_extension(&mut self, create: &CreateExtension, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) fn change_extension(&mut self, statement: &ExtensionStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        const ALTER: &str = "ALTER EXTENSION";
+        let name = &statement.name;
+        match &statement.action {
+            ExtensionAction::Create { if_not_exists, schema, version } => {
+                let done = self.create_extension(name.clone(), *if_not_exists, schema.as_ref(), transaction)?;
+                self.tell_version(name, version.as_deref());
+                return Ok(done);
+            }
+            ExtensionAction::Update { version } => {
+                let has = installed(name, transaction.catalog())?.version;
+                self.tell_version(name, version.as_deref());
+                self.notice("NOTICE", "00000", format!("version \"{has}\" of extension \"{name}\" is already installed"));
+            }
+            ExtensionAction::SetSchema(schema) => {
+                installed(name, transaction.catalog())?;
+                let (database, was) = (transaction.catalog().database, transaction.catalog().extension(name));
+                if was.is_none() {
+                    return Err(SqlError::new("0A000", format!("extension \"{name}\" does not support SET SCHEMA")));
+                }
+                self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
+                let path = self.search_path();
+                let schema = self.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
+                self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
+                transaction.change(ALTER, CatalogChange::Extension { database, name: name.clone(), was, now: Some(schema) })?;
+            }
+        }
+        Ok(Response::Complete(ALTER.into()))
+    }
+
+    /// Of each there is one version.
+    fn tell_version(&mut self, name: &str, wanted: Option<&str>) {
+        if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
+            self.notice("NOTICE", "00000", format!("extension \"{name}\" is built in with version \"{}\" only", known.version));
+        }
+    }
+
+    fn create_extension(
+        &mut self,
+        name: String,
+        if_not_exists: bool,
+        schema: Option<&Ident>,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
         let done = Response::Complete("CREATE EXTENSION".into());
-        let name = fold(&create.name);
         if name == PLPGSQL || transaction.catalog().extension(&name).is_some() {
-            if !create.if_not_exists {
+            if !if_not_exists {
                 return Err(SqlError::new("42710", format!("extension \"{name}\" already exists")));
             }
             self.notice("NOTICE", "42710", format!("extension \"{name}\" already exists, skipping"));
@@ -30,7 +73,7 @@ impl StatementContext {
         let database = transaction.catalog().database;
         self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
         let path = self.search_path();
-        let schema = self.resolver(transaction, &path).target_schema(create.schema.as_ref().map(fold).as_deref())?;
+        let schema = self.resolver(transaction, &path).target_schema(schema.map(fold).as_deref())?;
         transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name, was: None, now: Some(schema.id) })?;
         Ok(done)
     }
@@ -74,12 +117,15 @@ impl StatementContext {
 
     /// What is said about an extension is its own: dumps say it again.
     pub(crate) fn comment_on_extension(&self, name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
-        let name = fold(name);
-        let known = extension(&name).filter(|_| name == PLPGSQL || catalog.extension(&name).is_some());
-        let known = known.ok_or_else(|| SqlError::new("42704", format!("extension \"{name}\" does not exist")))?;
-        if text != Some(known.comment) {
+        if text != Some(installed(&fold(name), catalog)?.comment) {
             return Err(SqlError::unsupported("another comment on an extension"));
         }
         Ok(Response::Complete("COMMENT".into()))
     }
+}
+
+/// 42704 for one that the database has not.
+fn installed(name: &str, catalog: &Catalog) -> Result<&'static Extension, SqlError> {
+    let known = extension(name).filter(|_| name == PLPGSQL || catalog.extension(name).is_some());
+    known.ok_or_else(|| SqlError::new("42704", format!("extension \"{name}\" does not exist")))
 }

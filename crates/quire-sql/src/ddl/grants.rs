@@ -283,8 +283,12 @@ impl StatementContext {
         };
         for owner in owners {
             for schema in &schemas {
-                let of = DefaultsFor { owner, schema: *schema, kind };
-                let first = if schema.is_none() { kind.first_grants(owner) } else { vec![] };
+                let of = catalog.defaults_for(owner, *schema, kind);
+                let first = match catalog.access.defaults.get(&DefaultsFor { database: None, ..of }) {
+                    _ if schema.is_some() => vec![],
+                    Some(of_all_databases) => of_all_databases.to_vec(),
+                    None => kind.first_grants(owner),
+                };
                 let was = catalog.access.defaults.get(&of).cloned();
                 let mut grants = was.as_deref().map_or_else(|| first.clone(), <[Grant]>::to_vec);
                 let step = Step { to: to.clone(), by: owner, rights, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
@@ -311,7 +315,10 @@ impl StatementContext {
             let now = was.as_ref().map(without).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
             change(transaction, "DROP OWNED", AccessChange::Grants { on, was, now })?;
         }
-        for of in access.uses(role).defaults() {
+        let is_here = |of: &DefaultsFor| {
+            of.schema.is_none_or(|schema| catalog.schemas.contains_key(&schema)) && of.database.is_none_or(|id| id == catalog.database)
+        };
+        for of in access.uses(role).defaults().filter(is_here) {
             let was = access.defaults.get(&of).cloned();
             let now = was.as_ref().map(without).filter(|_| of.owner != role);
             change(transaction, "DROP OWNED", AccessChange::Defaults { of, was, now })?;

@@ -69,6 +69,7 @@ impl StatementContext {
             let KeyPart::Expression { sql, ty } = &mut key.part else { continue };
             *ty = match self.checked_type(table, &parse_sql_expression(sql)?, &KEY)? {
                 WireType::Scalar(ty) => ty,
+                WireType::Array(item) => item.array(),
                 WireType::Name | WireType::Unknown => SqlType::Text,
                 _ => return Err(SqlError::unsupported("an index over an expression of this type")),
             };

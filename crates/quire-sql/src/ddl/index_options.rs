@@ -33,16 +33,26 @@ fn known(method: IndexMethod, name: &str) -> Option<Kind> {
 
 /// Names and values, as they were written.
 pub(super) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(String, String)>, SqlError> {
-    let mut options: Vec<(String, String)> = vec![];
-    for option in with {
-        let (name, value) = match option {
+    let option = |option: &Expr| {
+        Ok(match option {
             Expr::Identifier(name) => (fold(name), "true".to_string()),
             Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => match left.as_ref() {
                 Expr::Identifier(name) => (fold(name), written(right)?),
                 other => return Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
             },
             other => return Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
-        };
+        })
+    };
+    checked_options(method, with.iter().map(option).collect::<Result<Vec<_>, SqlError>>()?)
+}
+
+/// 22023 for what the method has not, or cannot be.
+pub(super) fn checked_options(
+    method: IndexMethod,
+    given: impl IntoIterator<Item = (String, String)>,
+) -> Result<Vec<(String, String)>, SqlError> {
+    let mut options: Vec<(String, String)> = vec![];
+    for (name, value) in given {
         let kind = known(method, &name).ok_or_else(|| SqlError::new("22023", format!("unrecognized parameter \"{name}\"")))?;
         check(&name, &value, kind)?;
         if options.iter().any(|(other, _)| *other == name) {

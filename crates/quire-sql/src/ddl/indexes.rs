@@ -6,14 +6,14 @@
 
 use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 use quire_functions::functions::has_terms;
-use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+use quire_types::{ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::BLOOM;
 use crate::ddl::alter_table::{ForeignKeyOf, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::index_forms::{has_class, no_class};
-use crate::ddl::index_options::index_options;
+use crate::ddl::index_options::{checked_options, index_options};
 use crate::ddl::partitions::check_not_inherited;
 use crate::ddl::table_builder::{TableBuilder, constraint_exists};
 use crate::dml::exclusions::check_operators;
@@ -27,7 +27,7 @@ use crate::postgres::operator_classes::{OperatorClass, class_named, default_clas
 use crate::syntax::collations;
 use crate::syntax::exclusions::Exclusion;
 use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
-use crate::syntax::pg_statement::DropIndexes;
+use crate::syntax::pg_statement::{DropIndexes, IndexAction};
 use crate::syntax::tokens_ddl::{ONLY, collation_and_class};
 use crate::transaction::progress::{Progress, Work};
 use crate::transaction::state::Transaction;
@@ -168,19 +168,23 @@ impl StatementContext {
         Ok(Response::Complete("DROP INDEX".into()))
     }
 
-    /// ALTER INDEX … RENAME TO.
     pub(crate) fn alter_index(
         &mut self,
         name: &ObjectName,
         if_exists: bool,
-        to: &Ident,
+        action: &IndexAction,
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         let path = self.search_path();
         let resolver = self.resolver(transaction, &path);
         let (found, missing) = (resolver.find_relation(name)?, resolver.missing(name));
         match found {
-            Some(Relation::Index(table, ordinal)) => rename_index(&table, ordinal, fold(to), transaction)?,
+            Some(Relation::Index(table, ordinal)) => match action {
+                IndexAction::RenameTo(to) => rename_index(&table, ordinal, fold(to), transaction)?,
+                IndexAction::Set(given) => change_options(&table, ordinal, given, &[], transaction)?,
+                IndexAction::Reset(names) => change_options(&table, ordinal, &[], names, transaction)?,
+                IndexAction::Storage => {}
+            },
             Some(_) => return Err(not_a("an index", name)),
             None if if_exists => {
                 let shown = split(name)?.1;
@@ -201,6 +205,31 @@ pub(crate) fn rename_index(table: &TableDef, ordinal: u32, name: String, transac
     let mut def = table.clone();
     let old = std::mem::replace(&mut def.constraints[ordinal as usize].name, name.clone());
     transaction.deferred.renamed(table.id, &old, &name);
+    redefine(def, transaction)
+}
+
+/// Sets parameters and takes others back. The index of a constraint keeps none.
+fn change_options(
+    table: &TableDef,
+    ordinal: u32,
+    set: &[(Ident, Option<String>)],
+    reset: &[Ident],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let mut def = table.clone();
+    let constraint = &mut def.constraints[ordinal as usize];
+    let method = constraint.kind.index_form().map_or(IndexMethod::Btree, |form| form.method);
+    let set = checked_options(method, set.iter().map(|(name, value)| (fold(name), value.clone().unwrap_or_else(|| "true".into()))))?;
+    let (false, ConstraintKind::Index { columns, unique, form }) = (constraint.is_constraint(), &constraint.kind) else { return Ok(()) };
+    let mut form = form.as_deref().cloned().unwrap_or_else(|| IndexForm::over(columns));
+    form.options.retain(|(name, _)| !set.iter().any(|(new, _)| new == name) && !reset.iter().any(|gone| fold(gone) == *name));
+    form.options.extend(set);
+    constraint.kind = ConstraintKind::index(*unique, form);
+    redefine(def, transaction)
+}
+
+/// A table's next definition, in which each constraint is what it was.
+fn redefine(mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     def.version += 1;
     let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
     transaction.redefine("ALTER INDEX", def, &ordinals)

@@ -1,14 +1,14 @@
-//! Small statements: LOCK TABLE, VACUUM, REINDEX, CLUSTER.
+//! Small statements: LOCK TABLE, VACUUM, ANALYZE, REINDEX, CLUSTER.
 
-use datafusion::sql::sqlparser::ast::{Ident, Lock, LockTableMode, ObjectName};
+use datafusion::sql::sqlparser::ast::{Lock, LockTableMode};
 use quire_types::{Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::dml::response::Response;
-use crate::names::resolver::{Relation, Resolver};
+use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, missing_relation, split};
-use crate::syntax::pg_statement::{Reindex, Reindexed};
+use crate::syntax::maintenance::{Cluster, Reindex, Reindexed, Vacuum};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -56,17 +56,12 @@ impl StatementContext {
     }
 
     /// CLUSTER: rows are sorted by the primary key anyway, and only by it. Names and their owner are checked.
-    pub(crate) fn cluster(
-        &self,
-        table: Option<&ObjectName>,
-        index: Option<&Ident>,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
+    pub(crate) fn cluster(&self, Cluster { table, index }: &Cluster, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let path = self.search_path();
         if let Some(name) = table {
             let table = self.resolver(transaction, &path).table(name)?;
             self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-            let index = index.map(fold);
+            let index = index.as_ref().map(fold);
             if let Some(index) = index.filter(|index| !table.indexes().any(|(_, name, _)| name == index)) {
                 return Err(SqlError::new("42704", format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
             }
@@ -74,21 +69,16 @@ impl StatementContext {
         Ok(Response::Complete("CLUSTER".into()))
     }
 
-    /// Storage compacts by itself: names are checked.
-    pub(crate) fn vacuum(&mut self, table: Option<&ObjectName>) -> Result<Response, SqlError> {
-        self.check_relation(table)?;
-        Ok(Response::Complete("VACUUM".into()))
-    }
-
-    /// 42P01 for a relation that is named and not there.
-    pub(crate) fn check_relation(&self, name: Option<&ObjectName>) -> Result<(), SqlError> {
-        let Some(name) = name else { return Ok(()) };
+    /// Storage compacts by itself, and the writers of segments keep statistics: names are checked.
+    pub(crate) fn vacuum(&self, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
         let path = self.search_path();
-        let catalog = self.cell.get().catalog;
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        if resolver.find_table(name)?.is_none() {
-            return Err(missing_relation(name));
+        let resolver = self.resolver(transaction, &path);
+        for (name, columns) in &vacuum.tables {
+            let table = resolver.find_table(name)?.ok_or_else(|| missing_relation(name))?;
+            if let Some(column) = columns.iter().map(fold).find(|column| table.column_index(column).is_none()) {
+                return Err(SqlError::new("42703", format!("column \"{column}\" of relation \"{}\" does not exist", table.name)));
+            }
         }
-        Ok(())
+        Ok(Response::Complete(vacuum.tag.into()))
     }
 }

@@ -44,6 +44,7 @@ impl StatementContext {
         }
         let filling = Statement::Query(create.query.clone());
         let kept = Statement::Query(create_table_as::whole_query(*create.query));
+        let options = ViewOptions { unpopulated: kept != filling, ..ViewOptions::default() };
         let reads = view_references::reads(&kept, transaction.catalog());
         if schema == TEMP_SCHEMA || reads.iter().any(|read| is_temporary(read, transaction.catalog())) {
             return Err(SqlError::new("0A000", "materialized views must not use temporary tables or views"));
@@ -52,15 +53,7 @@ impl StatementContext {
         let (table, rows) = self.table_of_query(filling, &names, schema, name, WHAT, transaction).await?;
         let columns: Vec<_> = table.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         let sql = query_with_names(&kept, &columns);
-        let view = ViewDef {
-            id: TableId(oids::new_oid()),
-            schema,
-            name: ViewDef::name_of_query(table.id),
-            sql,
-            columns,
-            reads,
-            options: ViewOptions::default(),
-        };
+        let view = ViewDef { id: TableId(oids::new_oid()), schema, name: ViewDef::name_of_query(table.id), sql, columns, reads, options };
         transaction.change(WHAT, CatalogChange::CreateView { view, replace: false })?;
         Ok(Response::Complete(format!("SELECT {rows}")))
     }
@@ -92,6 +85,10 @@ impl StatementContext {
                 query::plan(&self.context, Statement::Query(queries::select(vec![queries::all_columns()], vec![view], None))).await?;
             let order = (0..table.columns.len()).collect();
             self.insert_query(&table, order, query, WHAT, transaction).await?;
+        }
+        if let Some(query) = query_of(transaction.catalog(), table.id).filter(|query| query.options.unpopulated == asked.has_data) {
+            let view = ViewDef { options: ViewOptions { unpopulated: !asked.has_data, ..query.options }, ..query.as_ref().clone() };
+            transaction.change(WHAT, CatalogChange::CreateView { view, replace: true })?;
         }
         Ok(Response::Complete(WHAT.into()))
     }

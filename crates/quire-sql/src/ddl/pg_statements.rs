@@ -39,11 +39,13 @@ impl StatementContext {
             PgStatement::AlterDomain { name, action } => Box::pin(self.alter_domain(name, action, transaction)).await,
             PgStatement::AlterType { name, action } => self.alter_type_further(name, action, transaction),
             PgStatement::DropIndexes(drop) => self.drop_indexes(drop, transaction),
-            PgStatement::RenameIndex { name, if_exists, to } => self.alter_index(name, *if_exists, to, transaction),
+            PgStatement::AlterIndex { name, if_exists, action } => self.alter_index(name, *if_exists, action, transaction),
             PgStatement::AlterView(alter) => Box::pin(self.alter_view(alter, transaction)).await,
             PgStatement::Reindex(reindex) => self.reindex(reindex, transaction),
             PgStatement::AttachIndex { index, partition } => self.attach_index(index, partition, transaction),
-            PgStatement::Cluster { table, index } => self.cluster(table.as_ref(), index.as_ref(), transaction),
+            PgStatement::Cluster(cluster) => self.cluster(cluster, transaction),
+            PgStatement::Vacuum(vacuum) => self.vacuum(vacuum, transaction),
+            PgStatement::Extension(extension) => self.change_extension(extension, transaction),
             // What is acknowledged is durable: there is nothing to flush.
             PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),
             PgStatement::Access(_)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    Analyze, CascadeOption, CreateTable, CreateView, Ident, SchemaName, Statement, Truncate, TruncateIdentityOption,
+    CascadeOption, CreateTable, CreateView, Ident, SchemaName, Statement, Truncate, TruncateIdentityOption,
 };
 use quire_types::{
     Catalog, CatalogChange, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId, TypeId, ViewDef,
@@ -16,7 +16,6 @@ use crate::base::oids;
 use crate::ddl::composite_types::check_column_type;
 use crate::ddl::{plain_table, table_builder, views};
 use crate::dml::response::Response;
-use crate::names::resolver::Resolver;
 use crate::names::view_references;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -280,23 +279,6 @@ impl StatementContext {
             *write = crate::transaction::pending_write::PendingWrite { version: write.version, truncate: true, ..Default::default() };
         }
         Ok(Response::Complete("TRUNCATE TABLE".into()))
-    }
-
-    /// Statistics are kept by the writers of segments, so there is nothing to gather: names are checked.
-    pub(crate) fn analyze(&mut self, analyze: &Analyze) -> Result<Response, SqlError> {
-        self.check_relation(analyze.table_name.as_ref())?;
-        if let Some(name) = &analyze.table_name {
-            let path = self.search_path();
-            let catalog = self.cell.get().catalog;
-            let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let table = resolver.find_table(name)?.map_or_else(|| resolver.table(name), Ok)?;
-            for column in analyze.columns.iter().map(fold) {
-                if table.column_index(&column).is_none() {
-                    return Err(SqlError::new("42703", format!("column \"{column}\" of relation \"{}\" does not exist", table.name)));
-                }
-            }
-        }
-        Ok(Response::Complete("ANALYZE".into()))
     }
 }
 

@@ -26,6 +26,7 @@ use crate::syntax::identifiers::{fold, relation_exists, split};
 use crate::syntax::index_names::form_columns;
 use crate::syntax::mentioned_columns::mentioned_columns;
 use crate::syntax::sequence_options::{SequenceOptions, serial_type};
+use crate::syntax::storage_clauses::key_and_included;
 use crate::syntax::tokens_like;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 
@@ -176,7 +177,7 @@ impl<'a> TableBuilder<'a> {
                 ColumnOption::PrimaryKey(key) => {
                     self.primary_key(declared, vec![id], deferrable(key.characteristics.as_ref())?)?;
                 }
-                ColumnOption::Unique(key) => self.declared_unique(declared, vec![id], key)?,
+                ColumnOption::Unique(key) => self.declared_unique(declared, (vec![id], vec![]), key)?,
                 ColumnOption::Check(check) => self.check(declared.or(check.name.as_ref().map(fold)), &check.expr, false),
                 ColumnOption::ForeignKey(key) => self.foreign_keys.push(DeclaredKey {
                     name: declared.or(key.name.as_ref().map(fold)),
@@ -188,6 +189,7 @@ impl<'a> TableBuilder<'a> {
                     if !matches!(generation_expr_mode, Some(GeneratedExpressionMode::Stored)) {
                         return Err(SqlError::unsupported("a generated column that is not STORED"));
                     }
+                    let expr = self.without_own_name(expr);
                     let column = self.column_mut(id)?;
                     if column.default.is_some() {
                         let message = format!("both default and generation expression specified for column \"{name}\" of table");
@@ -249,7 +251,10 @@ impl<'a> TableBuilder<'a> {
                 Err(SqlError::new("0A000", format!("{what} constraints cannot be marked NOT VALID")))
             }
             TableConstraint::PrimaryKey(key) => {
-                let columns = self.index_columns(&key.columns)?;
+                let (columns, included) = self.index_columns(&key.columns)?;
+                if !included.is_empty() {
+                    self.notices.push("INCLUDE of a primary key is not kept: all columns of a row are found by its key".into());
+                }
                 self.primary_key(key.name.as_ref().map(fold), columns, deferrable(key.characteristics.as_ref())?)
             }
             TableConstraint::Unique(key) => {
@@ -274,19 +279,21 @@ impl<'a> TableBuilder<'a> {
         }
     }
 
-    fn index_columns(&self, columns: &[IndexColumn]) -> Result<Vec<ColumnId>, SqlError> {
-        let ids = columns.iter().map(|c| match &c.column.expr {
+    /// Those of the key, and those that INCLUDE adds.
+    fn index_columns(&self, columns: &[IndexColumn]) -> Result<(Vec<ColumnId>, Vec<ColumnId>), SqlError> {
+        let id = |column: &Expr| match column {
             Expr::Identifier(ident) => self.key_column(&fold(ident)),
             other => Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
-        });
-        let ids = ids.collect::<Result<Vec<_>, _>>()?;
+        };
+        let (key, included) = key_and_included(columns);
+        let ids = key.into_iter().map(id).collect::<Result<Vec<_>, _>>()?;
         for (i, id) in ids.iter().enumerate() {
             if ids[..i].contains(id) {
                 let name = self.def.column(*id).map_or("", |c| &c.name);
                 return Err(SqlError::new("42701", format!("column \"{name}\" appears twice in a key constraint")));
             }
         }
-        Ok(ids)
+        Ok((ids, included.into_iter().map(id).collect::<Result<_, _>>()?))
     }
 
     fn key_column(&self, name: &str) -> Result<ColumnId, SqlError> {
@@ -316,16 +323,22 @@ impl<'a> TableBuilder<'a> {
         self.def.constraints.push(ConstraintDef { deferrable, ..ConstraintDef::new(name, ConstraintKind::Unique(columns)) });
     }
 
-    fn declared_unique(&mut self, name: Option<String>, columns: Vec<ColumnId>, key: &ast::UniqueConstraint) -> Result<(), SqlError> {
+    fn declared_unique(
+        &mut self,
+        name: Option<String>,
+        (columns, included): (Vec<ColumnId>, Vec<ColumnId>),
+        key: &ast::UniqueConstraint,
+    ) -> Result<(), SqlError> {
         let deferrable = deferrable(key.characteristics.as_ref())?;
-        if key.nulls_distinct != NullsDistinctOption::NotDistinct {
+        let nulls_not_distinct = key.nulls_distinct == NullsDistinctOption::NotDistinct;
+        if !nulls_not_distinct && included.is_empty() {
             self.unique(name, columns, deferrable);
             return Ok(());
         }
         if deferrable != Deferrable::Not {
-            return Err(SqlError::unsupported("a deferrable UNIQUE NULLS NOT DISTINCT"));
+            return Err(SqlError::unsupported("a deferrable UNIQUE with NULLS NOT DISTINCT or INCLUDE"));
         }
-        let form = IndexForm { nulls_not_distinct: true, constraint: true, ..IndexForm::over(&columns) };
+        let form = IndexForm { nulls_not_distinct, included, constraint: true, ..IndexForm::over(&columns) };
         self.constraint_index(name, true, deferrable, form);
         Ok(())
     }
@@ -357,7 +370,7 @@ impl<'a> TableBuilder<'a> {
         let mut expr = expr.clone();
         let _: ControlFlow<()> = visit_expressions_mut(&mut expr, |expr| {
             if let Expr::CompoundIdentifier(parts) = expr
-                && let [table, column] = parts.as_slice()
+                && let [table, column] | [_, table, column] = parts.as_slice()
                 && fold(table) == self.def.name
             {
                 *expr = Expr::Identifier(column.clone());

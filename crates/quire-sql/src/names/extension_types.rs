@@ -12,6 +12,9 @@ use crate::values::{oid_of, sql_type_of_oid};
 
 const TYPES: [SqlType; 2] = [SqlType::Citext, SqlType::Hstore];
 
+/// Before the name of a type, in the place of its operators' schema.
+const OF_TYPE: &str = "quire:";
+
 /// The type that comes with an extension, if one does.
 pub(crate) fn of_extension(name: &str) -> Option<SqlType> {
     TYPES.into_iter().find(|ty| ty.name() == name)
@@ -39,7 +42,7 @@ pub(crate) fn find(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<
 }
 
 /// Whether the search path leads to a schema.
-fn is_found(catalog: &Catalog, path: &[String], place: SchemaId) -> bool {
+pub(super) fn is_found(catalog: &Catalog, path: &[String], place: SchemaId) -> bool {
     path.iter().filter_map(|schema| catalog.schema_by_name(schema)).any(|schema| schema.id == place)
 }
 
@@ -59,12 +62,26 @@ pub(crate) fn shown(catalog: &Catalog, path: &[String], oid: i64) -> Option<Stri
     Some(name + if ty.element().is_some() { "[]" } else { "" })
 }
 
-/// An expression's or query's text with the schemas of such types, in whose casts they are named without.
+/// An operator of such a type, until [`with_schemas`] has seen it.
+pub(crate) fn operator_of(ty: SqlType, operator: &str) -> String {
+    format!("OPERATOR(\"{OF_TYPE}{}\".{operator})", ty.name())
+}
+
+/// An expression's or query's text with the schemas of such types, in whose casts they are named without, and of their operators.
 pub(crate) fn with_schemas(catalog: &Catalog, path: &[String], mut text: String) -> String {
-    for (ty, place) in all(catalog).filter(|(_, place)| !is_found(catalog, path, *place)) {
-        let (bare, full) = (format!("::{}", ty.name()), format!("::{}.{}", quoted(&schema_name(catalog, place)), ty.name()));
-        if text.contains(&bare) {
-            text = text.replace(&bare, &full);
+    for (ty, place) in all(catalog) {
+        let schema = (!is_found(catalog, path, place)).then(|| quoted(&schema_name(catalog, place)));
+        let (cast, mark) = (format!("::{}", ty.name()), format!("OPERATOR(\"{OF_TYPE}{}\".", ty.name()));
+        if let Some(schema) = schema.as_ref().filter(|_| text.contains(&cast)) {
+            text = text.replace(&cast, &format!("::{schema}.{}", ty.name()));
+        }
+        while let Some((before, after)) = text.split_once(&mark)
+            && let Some((operator, after)) = after.split_once(')')
+        {
+            text = match &schema {
+                Some(schema) => format!("{before}OPERATOR({schema}.{operator}){after}"),
+                None => format!("{before}{operator}{after}"),
+            };
         }
     }
     text

@@ -2,6 +2,7 @@
 
 pub(crate) mod columns;
 pub(crate) mod dependencies;
+pub(crate) mod extension_functions;
 pub(crate) mod extension_types;
 pub(crate) mod function_calls;
 pub(crate) mod function_parameters;

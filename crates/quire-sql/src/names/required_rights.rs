@@ -156,7 +156,7 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Result<
                 wants.extend(owned_relation(name, resolver)?);
             }
         }
-        PgStatement::RenameIndex { name, .. } => wants.extend(owned_relation(name, resolver)?),
+        PgStatement::AlterIndex { name, .. } => wants.extend(owned_relation(name, resolver)?),
         _ => {}
     }
     Ok(wants)

@@ -20,8 +20,8 @@ use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
 use crate::names::shadowed_columns;
 use crate::names::{
-    function_calls, function_relations, join_using, merge_clauses, populated_records, reg_casts, row_expansion, rows_in_changes,
-    user_types, whole_rows,
+    extension_functions, function_calls, function_relations, join_using, merge_clauses, populated_records, reg_casts, row_expansion,
+    rows_in_changes, user_types, whole_rows,
 };
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
@@ -161,6 +161,9 @@ impl<'a> Names<'a> {
                 };
                 match found.filter(|s| self.catalog.has_relation(s.id, &relation)) {
                     Some(schema) => schema.name.clone(),
+                    None if (self.is_system)(&relation) && extension_functions::is_brought(schema, &relation, self.catalog) => {
+                        "pg_catalog".to_string()
+                    }
                     None => return Err(missing_relation(name).at_span(name.span())),
                 }
             }
@@ -224,6 +227,7 @@ impl<'a> Names<'a> {
                 function_relations::write_out(factor, &self.resolver())?;
                 let (TableFactor::Table { name, .. } | TableFactor::Function { name, .. }) = factor else { return Ok(()) };
                 without_system_schema(name);
+                extension_functions::without_schema(name, &FunctionArguments::None, &self.resolver())?;
                 populated_records::write_out(factor);
                 Ok(())
             }
@@ -396,6 +400,9 @@ impl VisitorMut for Names<'_> {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Self::Break> {
         self.spreads_row |= row_expansion::is_spread(expr);
         ast::hide_attributes(expr);
+        if let Expr::Function(call) = expr {
+            flow(extension_functions::resolve(call, &self.resolver()))?;
+        }
         flow(user_types::in_expression(expr, &self.resolver()))?;
         flow(reg_casts::rewrite(expr, self.catalog, self.path))
     }

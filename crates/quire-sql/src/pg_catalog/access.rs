@@ -165,7 +165,7 @@ pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
 
 /// `pg_default_acl`.
 pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
-    let rows = catalog.access.defaults.iter().enumerate().map(|(position, (of, grants))| {
+    let rows = catalog.own_defaults().enumerate().map(|(position, (of, grants))| {
         let kind = match of.kind {
             ObjectKind::Sequence => "S",
             ObjectKind::Function => "f",

@@ -58,11 +58,13 @@ fn class(id: i64, name: &str, schema: SchemaId, kind: &str, columns: usize) -> R
 /// `pg_class` of what users made.
 pub(super) fn classes(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
-    let materialized: Vec<TableId> = catalog.views.values().filter_map(|view| owner(view)).collect();
+    let materialized: Vec<(TableId, bool)> =
+        catalog.views.values().filter_map(|view| Some((owner(view)?, view.options.unpopulated))).collect();
     let mut rows = vec![];
     for table in catalog.tables.values() {
         let mut row = owned(table_class(seen, table), table.id, catalog);
-        if materialized.contains(&table.id) {
+        if let Some((_, unpopulated)) = materialized.iter().find(|(id, _)| *id == table.id) {
+            row.insert("relispopulated", truth(!unpopulated));
             row.insert("relkind", text("m"));
             row.insert("relhasrules", truth(true));
         }

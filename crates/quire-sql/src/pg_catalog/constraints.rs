@@ -157,10 +157,11 @@ pub(super) fn constraint_definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> 
             format!("FOREIGN KEY ({columns}) REFERENCES {name}({keys}){matched}{on_update}{on_delete}{deferrable}{not_valid}")
         }
         ConstraintKind::Index { form: Some(form), .. } if form.constraint && form.excluded.is_empty() => {
-            format!("UNIQUE NULLS NOT DISTINCT ({})", column_list(table, &form.leading_columns()))
+            let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
+            format!("UNIQUE{nulls} ({}){}", column_list(table, &form.leading_columns()), indexes::included(table, form))
         }
         ConstraintKind::Index { form: Some(form), .. } if form.constraint => {
-            format!("{}{deferrable}", indexes::exclusion(table, form, pretty))
+            format!("{}{deferrable}", indexes::exclusion(seen, table, form, pretty))
         }
         ConstraintKind::Index { .. } => return None,
     })

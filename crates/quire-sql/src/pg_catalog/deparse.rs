@@ -1,8 +1,10 @@
 //! Expressions of DEFAULT, CHECK and views as PostgreSQL writes them back: with the types of literals and the casts that it adds.
 //!
-//! What is not covered here (subqueries, CASE, …) comes back as it was written.
+//! What is not covered here (subqueries, CASE, …) comes back as it was written. Dumps are made of these texts, so none says of a type more
+//! than is known: see [`types`].
 
 mod arrays;
+mod types;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator, Value,
@@ -13,11 +15,14 @@ use quire_functions::quoted;
 use quire_types::{SqlType, TableDef};
 
 use crate::base::result::WireType;
+use crate::pg_catalog::deparse::types::{Ty, base, common, is_text, operand_types, result_type, spelled, widens};
 use crate::postgres::signatures;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::expressions::parse_sql_expression;
+use crate::syntax::function_forms::VARIADIC_MARK;
 use crate::syntax::identifiers::fold;
 use crate::syntax::named_arguments::document_argument;
+use crate::syntax::operator_forms::unqualify;
 use crate::syntax::type_names;
 use crate::syntax::user_calls::called;
 use crate::values::Home;
@@ -67,16 +72,6 @@ pub(super) fn domain_check(ty: SqlType, sql: &str, pretty: bool) -> String {
     }
 }
 
-/// What is known of an expression's type.
-#[derive(Clone, Copy, PartialEq)]
-enum Ty {
-    /// A quoted literal, which takes the type of what it meets.
-    Literal,
-    Of(SqlType),
-    /// Not known, or none of ours.
-    Other,
-}
-
 /// What kind of node an expression is: whether it needs parentheses depends on that and on the node above.
 #[derive(Clone, Copy, PartialEq)]
 enum Node {
@@ -104,6 +99,14 @@ fn simple(text: impl Into<String>, ty: Ty) -> Printed {
     Printed { text: text.into(), ty, node: Node::Simple, bare: None }
 }
 
+/// A literal in quotes without a type, where that is not known: who reads the definition finds out again.
+fn untyped(printed: Printed) -> Printed {
+    match &printed.bare {
+        Some(bare) if printed.ty == Ty::Literal => Printed { text: bare.clone(), ..printed },
+        _ => printed,
+    }
+}
+
 /// `t.*::t`, of the call that `names::whole_rows` makes of it.
 fn whole_row(args: &[FunctionArg]) -> Option<Printed> {
     let arg = |at: usize| if let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = args.get(at)? { Some(expr) } else { None };
@@ -117,16 +120,6 @@ pub(super) struct Printer<'a> {
     pub(super) pretty: bool,
 }
 
-fn base(ty: SqlType) -> SqlType {
-    match ty {
-        SqlType::Varchar(_) => SqlType::Varchar(None),
-        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
-        SqlType::Bit(_) => SqlType::Bit(None),
-        SqlType::Varbit(_) => SqlType::Varbit(None),
-        other => other,
-    }
-}
-
 fn shown_type(ty: SqlType) -> String {
     match base(ty) {
         // Without a length a character is one long.
@@ -135,6 +128,14 @@ fn shown_type(ty: SqlType) -> String {
         SqlType::Bit(_) => "\"bit\"".into(),
         other => other.name(),
     }
+}
+
+/// `timestamp(3) with time zone`
+fn with_digits(ty: SqlType, written: &DataType) -> String {
+    let name = ty.name();
+    let Some(digits) = type_names::second_digits(written) else { return name };
+    let (first, rest) = name.split_at(name.find(' ').unwrap_or(name.len()));
+    format!("{first}({digits}){rest}")
 }
 
 fn escaped(text: &str) -> String {
@@ -154,7 +155,7 @@ impl Printer<'_> {
             Expr::Value(value) => self.constant(&value.value)?,
             Expr::TypedString(typed) => {
                 let ty = type_names::sql_type(&typed.data_type).ok()?;
-                self.cast(&self.constant(&typed.value.value)?, &ty.name(), Ty::Of(ty))
+                self.cast(&self.constant(&typed.value.value)?, &with_digits(ty, &typed.data_type), Ty::Of(ty))
             }
             Expr::Interval(interval) => {
                 let mut value = interval.value.to_string();
@@ -212,23 +213,29 @@ impl Printer<'_> {
             }
             Expr::AtTimeZone { timestamp, time_zone } => {
                 let (time, zone) = (self.print(timestamp)?, self.coerced(&self.print(time_zone)?, SqlType::Text));
-                let ty = if time.ty == Ty::Of(SqlType::Timestamptz) { SqlType::Timestamp } else { SqlType::Timestamptz };
-                simple(format!("({} AT TIME ZONE {})", time.text, zone.text), Ty::Of(ty))
+                let ty = match time.ty {
+                    Ty::Of(SqlType::Timestamptz) => Ty::Of(SqlType::Timestamp),
+                    Ty::Of(SqlType::Timestamp) => Ty::Of(SqlType::Timestamptz),
+                    _ => Ty::Other,
+                };
+                simple(format!("({} AT TIME ZONE {})", untyped(time).text, zone.text), ty)
             }
             Expr::Extract { field, expr, .. } => {
                 let text = format!("EXTRACT({} FROM {})", field.to_string().to_lowercase(), self.print(expr)?.text);
                 simple(text, Ty::Of(SqlType::NUMERIC))
             }
             Expr::Substring { expr, substring_from, substring_for, special, shorthand } => {
-                let mut text = self.coerced(&self.print(expr)?, SqlType::Text).text;
+                let whole = self.coerced(&self.print(expr)?, SqlType::Text);
+                let mut text = whole.text;
                 let is_call = *special || *shorthand;
                 for (word, part) in [("FROM", substring_from), ("FOR", substring_for)] {
                     let Some(part) = part else { continue };
                     text += &if is_call { ", ".to_string() } else { format!(" {word} ") };
-                    text += &self.print(part)?.text;
+                    let part = self.print(part)?;
+                    text += &if *shorthand { untyped(part) } else { part }.text;
                 }
                 let name = if *shorthand { "substr" } else { "\"substring\"" };
-                simple(format!("{}({text})", if is_call { name } else { "SUBSTRING" }), Ty::Of(SqlType::Text))
+                simple(format!("{}({text})", if is_call { name } else { "SUBSTRING" }), whole.ty)
             }
             Expr::Trim { trim_where, trim_what, expr, trim_characters: None } => {
                 let side = trim_where.as_ref().map_or_else(|| "BOTH".to_string(), ToString::to_string);
@@ -236,7 +243,8 @@ impl Printer<'_> {
                     Some(what) => self.coerced(&self.print(what)?, SqlType::Text).text + " ",
                     None => String::new(),
                 };
-                simple(format!("TRIM({side} {what}FROM {})", self.coerced(&self.print(expr)?, SqlType::Text).text), Ty::Of(SqlType::Text))
+                let whole = self.coerced(&self.print(expr)?, SqlType::Text);
+                simple(format!("TRIM({side} {what}FROM {})", whole.text), whole.ty)
             }
             Expr::Function(function) => self.call(function)?,
             _ => return None,
@@ -291,6 +299,7 @@ impl Printer<'_> {
             return Some(self.cast(&inner, "bpchar", Ty::Of(SqlType::Char(1))));
         }
         Some(match type_names::sql_type(data_type) {
+            Ok(ty) if type_names::second_digits(data_type).is_some() => self.cast(&inner, &with_digits(ty, data_type), Ty::Of(ty)),
             Ok(ty) if inner.ty == Ty::Of(ty) => inner,
             // In quotes a bit string has as many bits as it has; without them it would have one.
             Ok(ty) if ty == SqlType::Bit(None) => self.cast(&inner, "\"bit\"", Ty::Of(ty)),
@@ -306,7 +315,7 @@ impl Printer<'_> {
             return typed;
         }
         match operand.ty {
-            Ty::Of(ty) if base(ty) != base(wanted) => self.cast(operand, &shown_type(wanted), Ty::Of(wanted)),
+            Ty::Of(ty) if base(ty) != base(wanted) && widens(ty, wanted) => self.cast(operand, &shown_type(wanted), Ty::Of(wanted)),
             _ => operand.clone(),
         }
     }
@@ -346,13 +355,10 @@ impl Printer<'_> {
             _ => Node::Operator,
         };
         let (left_type, right_type) = operand_types(operator, left.ty, right.ty);
-        let left = left_type.map_or_else(|| left.clone(), |ty| self.coerced(left, ty));
-        let right = right_type.map_or_else(|| right.clone(), |ty| self.coerced(right, ty));
-        let ty = match node {
-            Node::Operator if operator == "||" => Ty::Of(SqlType::Text),
-            Node::Operator => Ty::Of(SqlType::Bool),
-            _ => left.ty,
-        };
+        let left = left_type.map_or_else(|| untyped(left.clone()), |ty| self.coerced(left, ty));
+        let right = right_type.map_or_else(|| untyped(right.clone()), |ty| self.coerced(right, ty));
+        let ty = result_type(operator, left.ty, right.ty);
+        let operator = spelled(operator, left.ty, right.ty);
         let text = format!("{} {operator} {}", self.inside(&left, node, true), self.inside(&right, node, false));
         Some(self.finished(text, ty, node))
     }
@@ -363,9 +369,16 @@ impl Printer<'_> {
         if let [item] = items.as_slice() {
             return self.operator(value, if negated { "<>" } else { "=" }, item);
         }
+        // An array has items of one type.
+        if !items.iter().all(|item| item.ty == Ty::Literal || matches!(item.ty, Ty::Of(given) if widens(given, ty)))
+            || ty.element().is_some()
+        {
+            return None;
+        }
         let texts: Vec<String> = items.iter().map(|item| self.coerced(item, ty).text).collect();
         let array = format!("ARRAY[{}]", texts.join(", "));
         let (operator, any) = if negated { ("<>", "ALL") } else { ("=", "ANY") };
+        let operator = spelled(operator, value.ty, value.ty);
         let (value, array) = match ty {
             SqlType::Varchar(_) => {
                 let array = if self.pretty { format!("{array}::text[]") } else { format!("({array})::text[]") };
@@ -412,36 +425,35 @@ impl Printer<'_> {
         for (at, arg) in args.iter_mut().enumerate().filter(|(_, arg)| arg.ty == Ty::Literal) {
             if let Some(ty) = type_of_literal(&name, at, list.args.len()) {
                 *arg = self.cast(arg, ty, Ty::Other);
-            } else if let Some(ty) = taken(at).filter(|ty| *ty != SqlType::Text) {
-                *arg = self.coerced(arg, ty);
-            } else if is_users && let Some(constant) = arg.text.strip_suffix("::text") {
-                // What the function takes is not known here: who reads the definition finds out again.
-                arg.text = constant.to_string();
+                continue;
             }
+            // The last type of a function that takes any number of values is that of their array.
+            let is_array = arg.bare.as_ref().is_some_and(|bare| bare.starts_with("'{"));
+            *arg = match taken(at).filter(|ty| is_array || ty.element().is_none()) {
+                Some(ty) => self.coerced(arg, ty),
+                None => untyped(arg.clone()),
+            };
         }
         if name == "quire_text_config" {
             return args.pop();
         }
-        let shared = args.iter().find_map(|a| if let Ty::Of(ty) = a.ty { Some(ty) } else { None });
+        let shared = common(args.iter().map(|arg| arg.ty));
         let bound = shared.and_then(SqlType::range_over).map(|over| over.element());
         let (ty, wanted) = match name.as_str() {
             "lower" | "upper" if bound.is_some() => (bound.map_or(Ty::Other, Ty::Of), None),
-            "lower" | "upper" | "btrim" | "replace" | "left" | "right" | "concat" => (Ty::Of(SqlType::Text), Some(SqlType::Text)),
+            "lower" | "upper" | "btrim" if shared.is_none_or(|ty| !is_text(ty)) => (Ty::Other, None),
+            "lower" | "upper" | "btrim" | "replace" | "left" | "right" => (Ty::Of(SqlType::Text), Some(SqlType::Text)),
             "length" | "char_length" | "strpos" => (Ty::Of(SqlType::Int4), Some(SqlType::Text)),
             "now" => (Ty::Of(SqlType::Timestamptz), None),
             "count" => (Ty::Of(SqlType::Int8), None),
             "coalesce" | "greatest" | "least" | "nullif" => (shared.map_or(Ty::Other, Ty::Of), shared),
             "abs" | "min" | "max" => (shared.map_or(Ty::Other, Ty::Of), None),
-            _ => (Ty::Other, None),
+            _ => (signatures::result(&name, &known).map_or(Ty::Other, Ty::Of), None),
         };
-        let is_text = |a: &Printed| matches!(a.ty, Ty::Literal | Ty::Of(SqlType::Varchar(_) | SqlType::Char(_)));
-        let texts = args.iter().map(|a| match wanted {
-            Some(SqlType::Text) if is_text(a) => self.coerced(a, SqlType::Text).text,
-            Some(wanted) if wanted != SqlType::Text => self.coerced(a, wanted).text,
-            _ => a.text.clone(),
-        });
+        let texts = args.iter().map(|arg| wanted.map_or_else(|| arg.text.clone(), |wanted| self.coerced(arg, wanted).text));
         let texts = texts.collect::<Vec<_>>().join(", ");
-        let shown = if matches!(name.as_str(), "coalesce" | "greatest" | "least" | "nullif") { name.to_uppercase() } else { quoted(&name) };
+        let shown =
+            if matches!(name.as_str(), "coalesce" | "greatest" | "least" | "nullif" | "row") { name.to_uppercase() } else { quoted(&name) };
         let shown = if is_users { name } else { shown };
         Some(simple(format!("{shown}({texts})"), ty))
     }
@@ -474,7 +486,8 @@ const SESSION_CALLS: [(&str, &str); 2] = [("quire_current_user()", "current_user
 
 /// A text whose names are resolved, as the user wrote it.
 pub(super) fn as_written(sql: &str) -> String {
-    SESSION_CALLS.iter().fold(sql.to_string(), |sql, (call, written)| sql.replace(call, &written.to_uppercase()))
+    let sql = sql.replace(&format!("\"{VARIADIC_MARK}\" =>"), "VARIADIC");
+    SESSION_CALLS.iter().fold(sql, |sql, (call, written)| sql.replace(call, &written.to_uppercase()))
 }
 
 /// Values that are written without parentheses.
@@ -501,8 +514,12 @@ fn number_type(digits: &str) -> SqlType {
 
 fn operator_name(op: &BinaryOperator) -> Option<String> {
     use BinaryOperator as Op;
-    Some(match op {
+    let mut op = op.clone();
+    unqualify(&mut op);
+    Some(match &op {
         Op::NotEq => "<>".into(),
+        Op::Arrow | Op::LongArrow | Op::HashArrow | Op::HashLongArrow | Op::HashMinus => op.to_string(),
+        Op::Question | Op::QuestionAnd | Op::QuestionPipe => op.to_string(),
         Op::Eq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq | Op::Plus | Op::Minus | Op::Multiply | Op::Divide | Op::Modulo => op.to_string(),
         Op::AtArrow | Op::ArrowAt | Op::PGOverlap | Op::AndLt | Op::AndGt => op.to_string(),
         Op::Custom(name) => name.clone(),
@@ -521,39 +538,6 @@ fn type_of_literal(function: &str, at: usize, count: usize) -> Option<&'static s
         }
         ("setweight", 1) => Some("\"char\""),
         _ => None,
-    }
-}
-
-/// The types that an operator's operands are cast to; `None` leaves one as it is.
-fn operand_types(operator: &str, left: Ty, right: Ty) -> (Option<SqlType>, Option<SqlType>) {
-    let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
-    let is_integer = |ty: SqlType| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
-    let is_float = |ty: SqlType| matches!(ty, SqlType::Float4 | SqlType::Float8);
-    let is_numeric = |ty: SqlType| matches!(ty, SqlType::Numeric { .. } | SqlType::Exact(_));
-    let text_only = matches!(operator, "||" | "~~" | "!~~" | "~~*" | "!~~*" | "~" | "~*" | "!~" | "!~*");
-    let both = |ty: SqlType| (Some(ty), Some(ty));
-    match (left, right) {
-        (Ty::Of(ty @ SqlType::Array(_)), Ty::Literal) | (Ty::Literal, Ty::Of(ty @ SqlType::Array(_))) => both(ty),
-        (Ty::Of(SqlType::Array(_)), _) | (_, Ty::Of(SqlType::Array(_))) => (None, None),
-        // Documents are joined to others of their type.
-        (Ty::Of(ty), Ty::Literal) | (Ty::Literal, Ty::Of(ty)) if operator == "||" && ty.is_document() => both(ty),
-        (Ty::Of(a), Ty::Of(b)) if operator == "||" && a.is_document() && b.is_document() => (None, None),
-        // What is no text is put behind one as it is.
-        (Ty::Of(a), Ty::Of(b)) if operator == "||" && is_text(a) != is_text(b) => {
-            (is_text(a).then_some(SqlType::Text), is_text(b).then_some(SqlType::Text))
-        }
-        _ if text_only => both(SqlType::Text),
-        (Ty::Of(a), Ty::Of(b)) if is_text(a) && is_text(b) => both(SqlType::Text),
-        (Ty::Of(a), Ty::Literal) if is_text(a) => both(SqlType::Text),
-        (Ty::Literal, Ty::Of(b)) if is_text(b) => both(SqlType::Text),
-        (Ty::Of(a), Ty::Literal) => both(a),
-        (Ty::Literal, Ty::Of(b)) => both(b),
-        (Ty::Literal, Ty::Literal) => both(SqlType::Text),
-        (Ty::Of(a), Ty::Of(b)) if is_numeric(a) && is_integer(b) => (None, Some(SqlType::NUMERIC)),
-        (Ty::Of(a), Ty::Of(b)) if is_integer(a) && is_numeric(b) => (Some(SqlType::NUMERIC), None),
-        (Ty::Of(a), Ty::Of(b)) if is_float(a) && (is_integer(b) || is_numeric(b)) => (None, Some(SqlType::Float8)),
-        (Ty::Of(a), Ty::Of(b)) if is_float(b) && (is_integer(a) || is_numeric(a)) => (Some(SqlType::Float8), None),
-        _ => (None, None),
     }
 }
 
@@ -621,6 +605,10 @@ mod tests {
         check("i IS NOT NULL", "(i IS NOT NULL)", "i IS NOT NULL");
         check("r && '[2020-01-01,)'", "(r && '[2020-01-01,)'::daterange)", "r && '[2020-01-01,)'::daterange");
         check("lower(r) > '2020-01-01'", "(lower(r) > '2020-01-01'::date)", "lower(r) > '2020-01-01'::date");
+        check("i IN (1.5)", "((i)::numeric = 1.5)", "i::numeric = 1.5");
+        check("coalesce(i, 1.5) > 0", "(COALESCE((i)::numeric, 1.5) > (0)::numeric)", "COALESCE(i::numeric, 1.5) > 0::numeric");
+        check("now() + '1 day' > d", "((now() + '1 day'::interval) > d)", "(now() + '1 day'::interval) > d");
+        check("md5(t) = 'a'", "(md5(t) = 'a'::text)", "md5(t) = 'a'::text");
         check("i > -1", "(i > '-1'::integer)", "i > '-1'::integer");
     }
 
@@ -633,6 +621,7 @@ mod tests {
             ("-1", SqlType::Int4, "'-1'::integer"),
             ("now()", SqlType::Timestamptz, "now()"),
             ("CURRENT_TIMESTAMP", SqlType::Timestamptz, "CURRENT_TIMESTAMP"),
+            ("now()::timestamp(0)", SqlType::Timestamp, "(now())::timestamp(0) without time zone"),
             ("true", SqlType::Bool, "true"),
             ("'f'", SqlType::Bool, "false"),
             ("'2020-01-01'", SqlType::Date, "'2020-01-01'::date"),

@@ -1,19 +1,21 @@
 //! What depends on what: `pg_depend`, by which tools put definitions in order, and `pg_rewrite`, which has the views' queries.
 
 use quire_types::{
-    AttributeDef, Catalog, ColumnId, ConstraintDef, ConstraintKind, FunctionBody, FunctionType, Generated, SqlType, TableDef, TypeId,
-    TypeKind, ViewDef, ViewRead,
+    AttributeDef, Catalog, ColumnId, ConstraintDef, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef,
+    TypeId, TypeKind, ViewDef, ViewRead,
 };
 
-use crate::base::builtin::EXTENSIONS as EXTENSIONS_BUILT_IN;
+use crate::base::builtin::{BLOOM, EXTENSIONS as EXTENSIONS_BUILT_IN};
 use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
 use crate::names::materialized_views::relation_of;
 use crate::names::sequence_defaults::sequences_of;
 use crate::names::view_references::written;
 use crate::pg_catalog::constraints::{attribute_number, referenced_index};
+use crate::pg_catalog::extensions;
 use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
+use crate::postgres::operator_classes::method_oid;
 use crate::syntax::grouping::grouped_columns;
 use crate::syntax::mentioned_columns::check_columns;
 use crate::syntax::user_calls;
@@ -28,6 +30,9 @@ const FUNCTIONS: i64 = 1255;
 const CONSTRAINTS: i64 = 2606;
 const SCHEMAS: i64 = 2615;
 const EXTENSIONS: i64 = 3079;
+const OPERATOR_CLASSES: i64 = 2616;
+const OPERATOR_FAMILIES: i64 = 2753;
+const ACCESS_METHODS: i64 = 2601;
 
 /// Something and what it depends on: its catalog, its oid, and the number of its column, or 0.
 type Thing = (i64, i64, usize);
@@ -68,7 +73,7 @@ fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<Thing> {
 }
 
 /// `pg_depend`: relations on their schemas, sequences on the columns that own them, rows' types on tables, tables on those above them,
-/// columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types on their extensions, and
+/// columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types and operator classes on their extensions, and
 /// every definition on what its text names.
 pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
@@ -147,11 +152,17 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
             rows.extend(reads.iter().map(|read| row(thing, (CLASSES, read.id.0.into(), 0), "n")));
         }
     }
+    // Dumps leave out what an extension brings.
+    let extension = |name: &str| (EXTENSIONS, EXTENSIONS_BUILT_IN.iter().position(|known| known.name == name).map_or(0, extension_oid), 0);
     for (ty, _) in extension_types::all(catalog) {
-        let place = EXTENSIONS_BUILT_IN.iter().position(|extension| extension.name == ty.name());
-        let extension = (EXTENSIONS, place.map_or(0, extension_oid), 0);
-        // Dumps leave out what an extension brings.
-        rows.extend([ty, ty.array()].map(|ty| row((TYPES, values::oid_of(ty).into(), 0), extension, "e")));
+        rows.extend([ty, ty.array()].map(|own| row((TYPES, values::oid_of(own).into(), 0), extension(&ty.name()), "e")));
+    }
+    for (class, _) in extensions::brought(catalog) {
+        let things = [(OPERATOR_CLASSES, class.oid, 0), (OPERATOR_FAMILIES, class.own_family(), 0)];
+        rows.extend(class.extension().into_iter().flat_map(|name| things.map(|thing| row(thing, extension(name), "e"))));
+    }
+    if catalog.extension(BLOOM).is_some() {
+        rows.push(row((ACCESS_METHODS, method_oid(IndexMethod::Bloom), 0), extension(BLOOM), "e"));
     }
     rows
 }

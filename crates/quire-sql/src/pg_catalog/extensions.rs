@@ -40,7 +40,9 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
 /// `pg_am` beside what every database has.
 pub(super) fn access_methods(catalog: &Catalog) -> Vec<Row> {
     let bloom = IndexMethod::Bloom;
-    let row = || Row::from([("oid", oid(method_oid(bloom))), ("amname", text(method_name(bloom))), ("amtype", text("i"))]);
+    let row = || {
+        Row::from([("oid", oid(method_oid(bloom))), ("amhandler", text("-")), ("amname", text(method_name(bloom))), ("amtype", text("i"))])
+    };
     catalog.extension(BLOOM).map(|_| row()).into_iter().collect()
 }
 
@@ -77,7 +79,7 @@ pub(super) fn operator_families(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// The classes of the extensions that are there, with their schemas.
-fn brought(catalog: &Catalog) -> impl Iterator<Item = (OperatorClass, SchemaId)> {
+pub(super) fn brought(catalog: &Catalog) -> impl Iterator<Item = (OperatorClass, SchemaId)> {
     let there = EXTENSIONS.iter().filter_map(|extension| Some((extension.name, catalog.extension(extension.name)?)));
     there.flat_map(|(name, schema)| of_extension(name).into_iter().map(move |class| (class, schema)))
 }

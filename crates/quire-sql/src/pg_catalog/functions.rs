@@ -13,6 +13,7 @@ use quire_types::TableId;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
+use crate::names::extension_functions;
 use crate::names::materialized_views::query_of;
 use crate::names::user_types;
 use crate::pg_catalog::object_names::with_constants_named;
@@ -196,7 +197,7 @@ fn described_by(
         .map(|(row, oid)| {
             let number = number.filter(|n| n.is_valid(row)).map(|n| n.value(row));
             let text = of(&seen, oid?, Asked { number, pretty: flag(args, 1, row) || flag(args, 2, row) })?;
-            Some(user_types::named(seen.catalog, seen.path, text))
+            Some(user_types::named(seen.catalog, seen.path, extension_functions::with_schemas(seen.catalog, seen.path, text)))
         })
         .collect();
     Ok(Arc::new(text))
@@ -259,7 +260,8 @@ fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
             }
             false => text.to_string(),
         };
-        Some(user_types::named(catalog, &path, with_constants_named(&seen, text)))
+        let text = extension_functions::with_schemas(catalog, &path, with_constants_named(&seen, text));
+        Some(user_types::named(catalog, &path, text))
     });
     Ok(Arc::new(shown.collect::<StringArray>()))
 }

@@ -4,13 +4,14 @@
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::Expr;
 use quire_functions::quoted;
-use quire_types::{Catalog, ColumnId, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 
+use crate::names::function_calls::placed;
 use crate::pg_catalog::constraints::{attribute_number, column_list};
-use crate::pg_catalog::deparse;
 use crate::pg_catalog::row_cache::Place;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::{deparse, extensions};
 use crate::postgres::oids::index_oid;
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
 use crate::syntax::expressions::parse_sql_expression;
@@ -152,13 +153,17 @@ pub(crate) fn shown_keys(table: &TableDef, form: &IndexForm, pretty: bool) -> Ve
 }
 
 /// With its collation, operator class and order.
-fn whole_key(table: &TableDef, key: &IndexKey, pretty: bool) -> String {
+fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
     let mut shown = shown_key(table, key, pretty);
     if let Some(collation) = &key.collation {
         shown += &format!(" COLLATE {}", quoted(collation));
     }
     if let Some(class) = &key.class {
-        shown += &format!(" {}", quoted(class));
+        let brought = extensions::brought(seen.catalog).find(|(known, _)| known.name == *class);
+        shown += &format!(
+            " {}",
+            brought.map_or_else(|| quoted(class).to_string(), |(_, schema)| placed(seen.catalog, seen.path, schema, class))
+        );
     }
     shown
         + match (key.descending, key.nulls_first) {
@@ -196,15 +201,19 @@ pub(super) fn definition_of_index(seen: &Seen<'_>, table: &TableDef, ordinal: us
     };
     let unique = if index.kind.is_unique() { "UNIQUE " } else { "" };
     let method = method_name(method(&index.kind));
-    let keys: Vec<String> = keys(&index.kind).iter().map(|key| whole_key(table, key, pretty)).collect();
+    let keys: Vec<String> = keys(&index.kind).iter().map(|key| whole_key(seen, table, key, pretty)).collect();
     let rest = index.kind.index_form().map(|form| rest_of(table, form, pretty)).unwrap_or_default();
     let only = if table.is_partitioned() { "ONLY " } else { "" };
     format!("CREATE {unique}INDEX {} ON {only}{on} USING {method} ({}){rest}", quoted(&index.name), keys.join(", "))
 }
 
+/// ` INCLUDE (a, b)`
+pub(super) fn included(table: &TableDef, form: &IndexForm) -> String {
+    if form.included.is_empty() { String::new() } else { format!(" INCLUDE ({})", column_list(table, &form.included)) }
+}
+
 fn rest_of(table: &TableDef, form: &IndexForm, pretty: bool) -> String {
-    let columns = |ids: &[ColumnId]| format!(" INCLUDE ({})", column_list(table, ids));
-    let included = if form.included.is_empty() { String::new() } else { columns(&form.included) };
+    let included = included(table, form);
     let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
     let options = options(form);
     let predicate = form.predicate.as_ref().map(|sql| format!(" WHERE {}", deparse::check(table, sql, pretty))).unwrap_or_default();
@@ -219,10 +228,11 @@ fn options(form: &IndexForm) -> String {
 }
 
 /// EXCLUDE, as `pg_get_constraintdef` has it.
-pub(super) fn exclusion(table: &TableDef, form: &IndexForm, pretty: bool) -> String {
-    let keys = form.keys.iter().zip(&form.excluded).map(|(key, operator)| format!("{} WITH {operator}", whole_key(table, key, pretty)));
+pub(super) fn exclusion(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
+    let keys =
+        form.keys.iter().zip(&form.excluded).map(|(key, operator)| format!("{} WITH {operator}", whole_key(seen, table, key, pretty)));
     let keys: Vec<String> = keys.collect();
-    let included = if form.included.is_empty() { String::new() } else { format!(" INCLUDE ({})", column_list(table, &form.included)) };
+    let included = included(table, form);
     let predicate = form.predicate.as_ref().map(|sql| format!(" WHERE ({})", deparse::check(table, sql, pretty))).unwrap_or_default();
     format!("EXCLUDE USING {} ({}){included}{}{predicate}", method_name(form.method), keys.join(", "), options(form))
 }

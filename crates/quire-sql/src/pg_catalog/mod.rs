@@ -62,6 +62,7 @@ use parking_lot::Mutex;
 use quire_client::StorageClient;
 use quire_types::PUBLIC;
 
+use crate::names::extension_types;
 use crate::names::user_types;
 use crate::pg_catalog::rows::Row;
 use crate::pg_catalog::visible_catalog::Seen;
@@ -136,7 +137,9 @@ impl SystemSchema {
             let make = || {
                 let mut rows = self.rows(&seen, name);
                 // Who asks `pg_get_expr` for a text gets its types by their names of then.
-                let names_users = !seen.catalog.types.0.is_empty() || !seen.catalog.functions.0.is_empty();
+                let names_users = !seen.catalog.types.0.is_empty()
+                    || !seen.catalog.functions.0.is_empty()
+                    || extension_types::all(seen.catalog).next().is_some();
                 if names_users && name != "pg_attrdef" {
                     rows.iter_mut().for_each(|row| row.change_texts(|text| user_types::named(seen.catalog, &path, text)));
                 }

@@ -252,7 +252,7 @@ pub(super) fn materialized_views(seen: &Seen<'_>) -> Vec<Row> {
             ("matviewname", text(&table.name)),
             ("matviewowner", access::owner_name(seen.catalog, RightsTarget::Relation(table.id))),
             ("hasindexes", truth(table.indexes().next().is_some())),
-            ("ispopulated", truth(true)),
+            ("ispopulated", truth(!query.options.unpopulated)),
             ("definition", text(viewdef::definition(seen, query, false))),
         ])
     };

@@ -1,6 +1,7 @@
 //! Functions that answer from the session: its settings, its user, its search path.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListArray, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -12,6 +13,7 @@ use quire_functions::quoted;
 use quire_types::{Notification, SqlType, row_types_named_in};
 
 use crate::SqlError;
+use crate::base::as_of;
 use crate::pg_catalog::udf::{Body, argument, describe, flag, nothing, register_all, register_function, repeat, text_of, truths};
 use crate::postgres::builtin_types::row_type_name;
 use crate::postgres::relations::FIELD_CATALOG_TYPE;
@@ -94,9 +96,13 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         // The log holds them up before there are too many.
         ("pg_notification_queue_usage", DataType::Float64, |_, _, n| Ok(Arc::new(Float64Array::from(vec![0.0; n])))),
         ("pg_backend_pid", DataType::Int32, |cell, _, n| Ok(Arc::new(Int32Array::from(vec![cell.backend_pid(); n])))),
+        ("pg_trigger_depth", DataType::Int32, |cell, _, n| {
+            Ok(Arc::new(Int32Array::from(vec![cell.trigger_depth.load(Ordering::Relaxed); n])))
+        }),
         ("pg_is_in_recovery", DataType::Boolean, |_, _, n| Ok(truths(vec![false; n]))),
         ("txid_current", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
         ("pg_current_xact_id", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
+        ("pg_export_snapshot", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&as_of::exported(cell.get().view.lsn)), n))),
         ("pg_size_pretty", DataType::Utf8, |_, args, _| describe(args, |bytes| Some(size_pretty(bytes)))),
     ];
     register_all(context, cell, functions);

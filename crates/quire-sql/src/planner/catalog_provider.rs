@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::Result;
-use datafusion::config::Dialect;
 use datafusion::datasource::ViewTable;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::parser::Statement as PlannerStatement;
 use datafusion::sql::sqlparser::ast::Statement;
+use datafusion::sql::sqlparser::parser::Parser;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -24,16 +24,17 @@ use crate::planner::changed_views::ChangedViewRows;
 use crate::planner::enum_order;
 use crate::planner::inherited_rows::{Beside, with_system_columns};
 use crate::planner::view_relations::Reads;
+use crate::syntax::dialect::PgDialect;
 use crate::transaction::row_locks;
 use crate::transaction::scope::ScopeCell;
 
 impl ScopeCell {
     /// A view's query, as a relation.
     pub(crate) async fn plan_view(&self, view: &ViewDef, within: &Within) -> Result<Arc<dyn TableProvider>> {
-        let state = self.state().ok_or_else(gone)?;
-        let parsed = state.read().sql_to_statement(&view.sql, &Dialect::PostgreSQL)?;
-        let PlannerStatement::Statement(query) = parsed else { return Err(DataFusionError::Internal("a view is no query".into())) };
-        let plan = self.plan_view_query(view, *query, within).await?;
+        let depth_max = self.state().ok_or_else(gone)?.read().config_options().sql_parser.recursion_limit;
+        let parser = Parser::new(&PgDialect).with_recursion_limit(depth_max.into()).try_with_sql(&view.sql);
+        let query = parser.and_then(|mut parser| parser.parse_statement()).map_err(|error| DataFusionError::SQL(Box::new(error), None))?;
+        let plan = self.plan_view_query(view, query, within).await?;
         Ok(Arc::new(ViewTable::new(plan, Some(view.sql.clone()))))
     }
 

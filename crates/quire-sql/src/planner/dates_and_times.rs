@@ -40,12 +40,20 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         let names = NamePreserver::new(&node);
         node.map_expressions(|expr| {
             let name = names.save(&expr);
-            let changed = expr.transform_down(|expr| Ok(of_date(expr, &schema)))?;
-            let changed = changed.transform_data(|expr| expr.transform_up(|expr| Ok(moved(expr, &schema))))?;
+            let changed = changed(expr, &schema)?;
             Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })
         })
     })?;
     Ok(changed.data)
+}
+
+/// Likewise an expression by itself, over these columns, whose types are resolved.
+pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(changed(expr, schema)?.data)
+}
+
+fn changed(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.transform_down(|expr| Ok(of_date(expr, schema)))?.transform_data(|expr| expr.transform_up(|expr| Ok(moved(expr, schema))))
 }
 
 fn is_sum(expr: &Expr) -> bool {

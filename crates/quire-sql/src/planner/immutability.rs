@@ -107,6 +107,12 @@ fn function_is_immutable(name: &str, given: &[Option<&Expr>], type_of: &dyn Fn(&
     if so_many.iter().all(|(_, immutable)| *immutable) && !so_many.is_empty() {
         return true;
     }
+    // `date(x)` is a cast.
+    if let ([Some(value)], Some(to)) = (given, SqlType::parse_name(name))
+        && let Some(from) = type_of(value)
+    {
+        return cast_is_immutable(from, to);
+    }
     let types: Vec<Option<i64>> = given.iter().map(|expr| type_of((*expr)?).map(|ty| i64::from(values::oid_of(ty)))).collect();
     let takes = |wanted: &[i64]| wanted.iter().zip(&types).all(|(wanted, given)| given.is_none_or(|given| given == *wanted));
     let mut fitting = so_many.iter().filter(|(wanted, _)| takes(wanted)).peekable();

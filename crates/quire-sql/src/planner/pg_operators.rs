@@ -197,6 +197,8 @@ impl ExprPlanner for PgOperators {
 fn counted(value: &Expr) -> Expr {
     match value {
         Expr::Literal(ScalarValue::Int64(Some(1)), _) => Expr::Literal(ScalarValue::Boolean(Some(true)), None),
+        // A cast is not part of a name.
+        Expr::Cast(cast) if matches!(cast.expr.as_ref(), Expr::Literal(ScalarValue::Int64(Some(1)), _)) => counted(&cast.expr),
         other => other.clone(),
     }
 }

@@ -43,7 +43,7 @@ fn has_any(node: &LogicalPlan) -> Result<bool> {
 
 fn has_repeated(expr: &Expr) -> bool {
     match expr {
-        Expr::AggregateFunction(call) => repeats(call.params.order_by.iter().map(|key| &key.expr)),
+        Expr::AggregateFunction(call) => repeats(call.params.order_by.iter().map(|key| unnamed(&key.expr))),
         Expr::WindowFunction(window) => repeats(window.params.partition_by.iter()),
         _ => false,
     }
@@ -52,11 +52,15 @@ fn has_repeated(expr: &Expr) -> bool {
 fn without_repeated(mut expr: Expr) -> Transformed<Expr> {
     let is_changed = has_repeated(&expr);
     match &mut expr {
-        Expr::AggregateFunction(call) => once(&mut call.params.order_by, |key| &key.expr),
+        Expr::AggregateFunction(call) => once(&mut call.params.order_by, |key| unnamed(&key.expr)),
         Expr::WindowFunction(window) => once(&mut window.params.partition_by, |key| key),
         _ => {}
     }
     Transformed::new_transformed(expr, is_changed)
+}
+
+fn unnamed(key: &Expr) -> &Expr {
+    if let Expr::Alias(alias) = key { unnamed(&alias.expr) } else { key }
 }
 
 fn repeats<'e>(mut keys: impl ExactSizeIterator<Item = &'e Expr>) -> bool {

@@ -14,7 +14,9 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::planner::{constant_types, enum_order, equal_floats, interval_keys, time_zone_casts, type_coercion, untyped_literals};
+use crate::planner::{
+    constant_types, dates_and_times, enum_order, equal_floats, interval_keys, time_zone_casts, type_coercion, untyped_literals,
+};
 use crate::syntax::normalize::rewrite;
 
 /// An expression in the planner's form ([`crate::syntax::planner_form`]) as DataFusion has it, over some columns.
@@ -31,6 +33,7 @@ pub(crate) fn resolved(state: &SessionState, expr: Expr, schema: &DFSchema) -> R
         .and_then(|expr| interval_keys::apply_to(expr, schema))
         .and_then(|expr| time_zone_casts::coerced(expr, schema, state.config_options()))
         .and_then(|expr| equal_floats::apply_to(expr, schema))
+        .and_then(|expr| dates_and_times::apply_to(expr, schema))
         .map_err(datafusion_error)
 }
 

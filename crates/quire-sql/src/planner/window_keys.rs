@@ -1,8 +1,8 @@
 //! Keys of windows that DataFusion fails at.
 //!
 //! Constant ones of PARTITION BY, as in `sum(1) OVER (PARTITION BY (SELECT 1))`, are removed. They divide nothing, and it fails if no column is left to read,
-//! or if rows come in an order that has no place for them. Computed ones above a join become columns: where the join has made columns equal, it
-//! sorts by the key with the other column in it, and then does not know it again.
+//! or if rows come in an order that has no place for them. Computed ones become columns: where it knows columns to be equal, it
+//! sorts by the key with the other column in it, and then does not know it again; nor does it know that rows are sorted by a comparison.
 //!
 //! A RANGE without a distance is the same as GROUPS, which it becomes over the types that the planner has no RANGE for: times, bytes, networks.
 //!
@@ -92,17 +92,9 @@ fn is_computed(key: &Expr) -> bool {
     !matches!(key, Expr::Column(_))
 }
 
-/// Rows that are sorted by a comparison are not known to be: see quire-optimizer, `written_order`.
-fn has_operator(key: &Expr) -> bool {
-    key.exists(|expr| Ok(matches!(expr, Expr::BinaryExpr(_)))).unwrap_or(true)
-}
-
-/// Above a join, of no column at all, or with an operator.
 fn has_computed_key(node: &LogicalPlan) -> Result<bool> {
-    let LogicalPlan::Window(window) = node else { return Ok(false) };
-    let is_joined = window.input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
-    let fails = |key: &Expr| is_computed(key) && (is_joined || !key.any_column_refs() || has_operator(key));
-    has_expression(node, |expr| matches!(expr, Expr::WindowFunction(window) if window.params.partition_by.iter().any(fails)))
+    let is_one = |expr: &Expr| matches!(expr, Expr::WindowFunction(window) if window.params.partition_by.iter().any(is_computed));
+    Ok(matches!(node, LogicalPlan::Window(_)) && has_expression(node, is_one)?)
 }
 
 fn by_columns(window: Window) -> Result<LogicalPlan> {

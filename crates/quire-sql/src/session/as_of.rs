@@ -9,6 +9,7 @@ use quire_client::{PastPoint, View};
 use quire_types::Isolation;
 
 use crate::SqlError;
+use crate::base::as_of::imported;
 use crate::base::errors::client_error;
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
@@ -34,6 +35,19 @@ impl Session {
         match &self.block {
             Block::Open(transaction) if transaction.queried => Err(SqlError::new("25001", format!("{AS_OF} must be set before any query"))),
             Block::Open(_) | Block::None | Block::Failed => Ok(()),
+        }
+    }
+
+    /// SET TRANSACTION SNAPSHOT: the block reads at the point that `pg_export_snapshot` has named.
+    pub(crate) fn import_snapshot(&mut self, name: &str) -> Result<(), SqlError> {
+        match &self.block {
+            Block::Open(transaction) if transaction.queried => {
+                Err(SqlError::new("25001", "SET TRANSACTION SNAPSHOT must be called before any query"))
+            }
+            Block::Open(transaction) if transaction.isolation != Isolation::ReadCommitted => {
+                self.assign(AS_OF, Some(&imported(name)?), true)
+            }
+            _ => Err(SqlError::new("0A000", "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")),
         }
     }
 

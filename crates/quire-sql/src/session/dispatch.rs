@@ -19,6 +19,7 @@ use crate::session::transaction_block::{Block, is_transaction_control, leaves_fa
 use crate::session::{explain, notifications, prepared_statements, show};
 use crate::syntax::access::AccessStatement;
 use crate::syntax::copy::CopyStatement;
+use crate::syntax::maintenance::{Cluster, VACUUM, Vacuum};
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::pg_statement::PgStatement;
 use crate::syntax::routines::RoutineStatement;
@@ -112,7 +113,8 @@ impl Session {
             PgStatement::Move { cursor, direction } => return self.move_cursor(cursor, direction).await,
             PgStatement::CreateDatabase(_) => self.check_outside("CREATE DATABASE")?,
             PgStatement::DropDatabase(_) => self.check_outside("DROP DATABASE")?,
-            PgStatement::Cluster { table: None, .. } => self.check_outside("CLUSTER")?,
+            PgStatement::Cluster(Cluster { table: None, .. }) => self.check_outside("CLUSTER")?,
+            PgStatement::Vacuum(Vacuum { tag: VACUUM, .. }) => self.check_outside(VACUUM)?,
             PgStatement::Reindex(reindex) => reindex.alone().map_or(Ok(()), |what| self.check_outside(what))?,
             PgStatement::Access(AccessStatement::Become { what, local, role, resets }) => {
                 self.become_role(*what, *local, role.as_ref()).await?;
@@ -197,7 +199,6 @@ impl Session {
                 Box::pin(self.statement.create_materialized_view(create, transaction)).await
             }
             Statement::CreateView(create) => self.statement.create_view(create, transaction).await,
-            Statement::CreateExtension(create) => self.statement.create_extension(&create, transaction),
             Statement::DropExtension(drop) => Box::pin(self.statement.drop_extensions(&drop, transaction)).await,
             Statement::CreateSchema { schema_name, if_not_exists, .. } => {
                 self.statement.create_schema(&schema_name, if_not_exists, transaction)
@@ -220,8 +221,6 @@ impl Session {
             Statement::LISTEN { .. } | Statement::UNLISTEN { .. } => Ok(self.listen(&statement, transaction)),
             Statement::NOTIFY { channel, payload } => self.notify(&channel, payload, transaction),
             Statement::Truncate(truncate) => Box::pin(self.statement.truncate_tables(&truncate, transaction)).await,
-            Statement::Analyze(analyze) => self.statement.analyze(&analyze),
-            Statement::Vacuum(vacuum) => self.statement.vacuum(vacuum.table_name.as_ref()),
             other => {
                 let text = other.to_string();
                 let words: Vec<&str> = text.split_whitespace().take(2).collect();

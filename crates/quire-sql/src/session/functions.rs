@@ -1,5 +1,6 @@
 //! Functions that statements call: their own statements run here, in a session within the session.
 
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 
 use arrow::array::{Array, ArrayRef, ListArray, StructArray, new_null_array};
@@ -43,6 +44,22 @@ const DEPTH_MAX: usize = 200;
 struct Before {
     acting: Option<RoleId>,
     settings: Option<Settings>,
+}
+
+/// Counts for `pg_trigger_depth` until it is dropped, also by a cancel.
+struct WithinTrigger(Arc<AtomicI32>);
+
+impl WithinTrigger {
+    fn of(cell: &ScopeCell) -> WithinTrigger {
+        cell.trigger_depth.fetch_add(1, Ordering::Relaxed);
+        WithinTrigger(cell.trigger_depth.clone())
+    }
+}
+
+impl Drop for WithinTrigger {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// The last statement's result: its columns, and its rows.
@@ -366,6 +383,7 @@ impl RunFunctions for Session {
     ) -> BoxFuture<'_, Result<(Triggered, Transaction), SqlError>> {
         async move {
             let isolation = self.enter_call(acting, transaction, false);
+            let _within = WithinTrigger::of(&self.statement.cell);
             let (before, set) = self.assume(&fired.function);
             let ran = match set {
                 Ok(()) => self.run_fired(&fired).await,

@@ -128,7 +128,8 @@ impl Session {
             }
             Set::SetNames { charset_name, .. } => self.assign("client_encoding", Some(&charset_name.value), false)?,
             Set::SetNamesDefault {} => self.assign("client_encoding", None, false)?,
-            Set::SetTransaction { modes, session, .. } => {
+            Set::SetTransaction { snapshot: Some(name), .. } => self.import_snapshot(&name.into_string().unwrap_or_default())?,
+            Set::SetTransaction { modes, session, snapshot: None } => {
                 if session {
                     for mode in &modes {
                         match mode {
@@ -180,7 +181,7 @@ impl Session {
     }
 
     /// SET [LOCAL] name = value, or DEFAULT for `None`.
-    fn assign(&mut self, name: &str, value: Option<&str>, local: bool) -> Result<(), SqlError> {
+    pub(super) fn assign(&mut self, name: &str, value: Option<&str>, local: bool) -> Result<(), SqlError> {
         let in_block = matches!(self.block, Block::Open(_));
         if local && !self.is_in_block() {
             self.statement.notice("WARNING", "25P01", "SET LOCAL can only be used in transaction blocks");

@@ -66,7 +66,5 @@ pub(crate) fn leaves_failed_block(command: &Command) -> bool {
 /// What begins and ends transactions, or is none of theirs.
 pub(crate) fn is_transaction_control(statement: &Statement) -> bool {
     let is_begin = matches!(statement, Statement::StartTransaction { .. });
-    is_begin
-        || leaves_failure(statement)
-        || matches!(statement, Statement::Vacuum(_) | Statement::Discard { object_type: DiscardObject::ALL })
+    is_begin || leaves_failure(statement) || matches!(statement, Statement::Discard { object_type: DiscardObject::ALL })
 }

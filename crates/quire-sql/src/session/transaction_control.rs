@@ -53,12 +53,10 @@ impl Session {
 
     /// 25001 for what cannot be a part of a transaction.
     pub(crate) fn check_alone(&self, statement: &Statement) -> Result<(), SqlError> {
-        let what = match statement {
-            Statement::Vacuum(_) => "VACUUM",
-            Statement::Discard { object_type: DiscardObject::ALL } => "DISCARD ALL",
-            _ => return Ok(()),
-        };
-        self.check_outside(what)
+        match statement {
+            Statement::Discard { object_type: DiscardObject::ALL } => self.check_outside("DISCARD ALL"),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn check_outside(&self, what: &str) -> Result<(), SqlError> {

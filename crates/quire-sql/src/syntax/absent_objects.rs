@@ -25,6 +25,7 @@ const KINDS: &[Kind] = &[
     kind(&["CONVERSION"], "conversion", Some(("pg_conversion", "conname"))),
     kind(&["EVENT", "TRIGGER"], "event trigger", None),
     kind(&["FOREIGN", "DATA", "WRAPPER"], "foreign-data wrapper", None),
+    kind(&["FOREIGN", "TABLE"], "foreign table", None),
     kind(&["LANGUAGE"], "language", Some(("pg_language", "lanname"))),
     kind(&["OPERATOR", "CLASS"], "operator class", Some(("pg_opclass", "opcname"))),
     kind(&["OPERATOR", "FAMILY"], "operator family", Some(("pg_opfamily", "opfname"))),
@@ -38,6 +39,16 @@ const KINDS: &[Kind] = &[
     kind(&["TEXT", "SEARCH", "DICTIONARY"], "text search dictionary", Some(("pg_ts_dict", "dictname"))),
     kind(&["TEXT", "SEARCH", "PARSER"], "text search parser", Some(("pg_ts_parser", "prsname"))),
     kind(&["TEXT", "SEARCH", "TEMPLATE"], "text search template", Some(("pg_ts_template", "tmplname"))),
+];
+
+/// Statements about others, whose names are more than a word.
+const OTHERS: [&[&str]; 6] = [
+    &["CREATE", "CAST"],
+    &["CREATE", "OPERATOR"],
+    &["CREATE", "OR", "REPLACE", "LANGUAGE"],
+    &["CREATE", "TRANSFORM"],
+    &["IMPORT", "FOREIGN", "SCHEMA"],
+    &["SECURITY", "LABEL"],
 ];
 
 /// `DROP LANGUAGE IF EXISTS plx`
@@ -78,6 +89,9 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<DropAbsent>, SqlE
         {
             return Err(SqlError::unsupported(format!("{command} {}", kind.words.join(" "))));
         }
+    }
+    if let Some(words) = OTHERS.iter().find(|words| Reader { tokens, at: 0 }.words(words)) {
+        return Err(SqlError::unsupported(words.join(" ")));
     }
     let Some(kind) = named(rest).filter(|_| is_word(tokens.first(), "DROP")) else { return Ok(None) };
     let mut reader = Reader { tokens, at: kind.words.len() + 1 };

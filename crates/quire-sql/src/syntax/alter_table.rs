@@ -11,9 +11,9 @@ use crate::base::errors::syntax_error;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::exclusions::{self, Exclusion};
 use crate::syntax::reader::Reader;
-use crate::syntax::respelled;
 use crate::syntax::sequence_options::SequenceOptions;
-use crate::syntax::words::{is_word, listed};
+use crate::syntax::words::{closing, is, is_word, listed};
+use crate::syntax::{respelled, storage_clauses};
 
 /// A statement that has such actions, perhaps among others.
 #[derive(Clone, Debug)]
@@ -125,6 +125,15 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<FurtherAction>, SqlEr
     const OF_TABLE: [&[&str]; 4] = [&["SET", "LOGGED"], &["SET", "UNLOGGED"], &["SET", "WITHOUT", "CLUSTER"], &["SET", "WITHOUT", "OIDS"]];
     let mut reader = Reader { tokens, at: 0 };
     let action = if OF_TABLE.iter().any(|words| reader.words(words)) {
+        FurtherAction::Storage { column: None }
+    } else if reader.words(&["SET", "TABLESPACE"]) {
+        storage_clauses::tablespace(&mut reader)?;
+        FurtherAction::Storage { column: None }
+    } else if reader.words(&["SET", "ACCESS", "METHOD"]) {
+        storage_clauses::access_method(&mut reader)?;
+        FurtherAction::Storage { column: None }
+    } else if reader.is("SET") && is(tokens.get(1), &Token::LParen) && closing(tokens, 1) == Some(tokens.len() - 1) {
+        reader.at = tokens.len();
         FurtherAction::Storage { column: None }
     } else if reader.word("RESET") {
         reader.in_parentheses(Reader::name)?;

@@ -18,7 +18,8 @@ pub(crate) fn scalar_literal(array: &arrow::array::ArrayRef, row: usize, ty: Sql
         return cast_to(Expr::Value(Value::Null.into()), ty);
     }
     let mut text = Vec::new();
-    values::write_text(array, row, ty, &mut text);
+    // Without the blanks that a `char(n)` is shown with.
+    values::write_text(array, row, if matches!(ty, SqlType::Char(_)) { SqlType::Text } else { ty }, &mut text);
     let text = String::from_utf8_lossy(&text).into_owned();
     match ty {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => integer(&text),

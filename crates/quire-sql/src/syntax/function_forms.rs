@@ -96,7 +96,8 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
                 UnaryOperator::QuestionPipe => "isvertical",
                 _ => return Ok(()),
             };
-            *expr = call(name, vec![numbered(taken(value))]);
+            let value = if name == "sqrt" { typed_cast(taken(value), SqlType::Float8) } else { numbered(taken(value)) };
+            *expr = call(name, vec![value]);
         }
         Expr::BinaryOp { left, op: BinaryOperator::Overlaps, right } => {
             let (Expr::Tuple(one), Expr::Tuple(other)) = (left.as_mut(), right.as_mut()) else { return Ok(()) };

@@ -5,9 +5,9 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, CastKind, DataType, DateTimeField, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr,
-    Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Query, Select, SelectItem, SetExpr,
-    SetOperator, TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
+    self, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident,
+    JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Query, Select, SelectItem, SetExpr, SetOperator,
+    TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
@@ -25,10 +25,11 @@ use crate::syntax::sorted_namesakes;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
-    aggregates, array_forms, function_forms, grouping, lateral_joins, lead_defaults, named_windows, names_beside_rows, operator_forms,
-    outer_columns, queries, quoted_counts, recursive_cte, session_calls, set_returning, subquery_keys, user_calls, values_types,
+    aggregates, array_forms, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows, names_beside_rows,
+    operator_forms, outer_columns, queries, quoted_counts, recursive_cte, session_calls, set_returning, subquery_keys, user_calls,
+    values_types,
 };
-use crate::values::{Field, Fields, Home, interval_within};
+use crate::values::Home;
 
 /// Digits of a number that the planner takes as numeric.
 const DIGITS_MAX: usize = 38;
@@ -361,6 +362,7 @@ fn expression(expr: &mut Expr) -> Result<(), SqlError> {
             truth(left);
             truth(right);
         }
+        Expr::UnaryOp { op: UnaryOperator::Not, expr: condition } => truth(condition),
         _ => {}
     }
     function_forms::rewrite(expr)?;
@@ -388,7 +390,7 @@ fn expression(expr: &mut Expr) -> Result<(), SqlError> {
         }
         Expr::InList { .. } => among_constants(expr),
         Expr::Interval(interval) => {
-            if let Some(text) = interval_text(interval)? {
+            if let Some(text) = interval_fields::interval_text(interval)? {
                 *expr = typed_cast(text_literal(text), SqlType::Interval);
             }
         }
@@ -504,6 +506,7 @@ fn cast(inner: &mut Expr, data_type: &DataType) -> Result<Option<Expr>, SqlError
         Err(error) if error.code == "42704" => return Ok(None),
         Err(error) => return Err(error),
     };
+    interval_fields::read_constant(inner, data_type)?;
     check_literal(inner, ty)?;
     // What `type_number` makes.
     let domain = domain_of(data_type);
@@ -514,7 +517,7 @@ fn cast(inner: &mut Expr, data_type: &DataType) -> Result<Option<Expr>, SqlError
     let cast = call(CAST, vec![taken(inner), text_literal(ty.name())]);
     Ok(Some(match domain {
         Some(id) => call(DOMAIN, vec![cast, text_literal(id.to_string())]),
-        None => with_precision(cast, data_type),
+        None => with_precision(interval_fields::cut(cast, data_type), data_type),
     }))
 }
 
@@ -594,25 +597,6 @@ fn without_parentheses(expr: &Expr) -> &Expr {
         Expr::Nested(inner) => without_parentheses(inner),
         other => other,
     }
-}
-
-/// The text of a constant; `INTERVAL '90' DAY` and `INTERVAL '1:30' MINUTE TO SECOND` as what the fields make of it.
-pub(crate) fn interval_text(interval: &ast::Interval) -> Result<Option<String>, SqlError> {
-    let Expr::Value(value) = interval.value.as_ref() else { return Ok(None) };
-    let Some(text) = value.clone().into_string() else { return Ok(None) };
-    let field = |field: &DateTimeField| match field {
-        DateTimeField::Year => Some(Field::Year),
-        DateTimeField::Month => Some(Field::Month),
-        DateTimeField::Day => Some(Field::Day),
-        DateTimeField::Hour => Some(Field::Hour),
-        DateTimeField::Minute => Some(Field::Minute),
-        DateTimeField::Second => Some(Field::Second),
-        _ => None,
-    };
-    let Some(first) = interval.leading_field.as_ref().and_then(field) else { return Ok(Some(text)) };
-    let last = interval.last_field.as_ref().and_then(field).unwrap_or(first);
-    let digits = interval.fractional_seconds_precision.or(interval.leading_precision).and_then(|digits| u32::try_from(digits).ok());
-    Ok(Some(interval_within(&text, Some(Fields { first, last }), digits)?))
 }
 
 /// 1.5e3 is 1500. `None` when that takes more digits than a numeric has.

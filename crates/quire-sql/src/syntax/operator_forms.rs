@@ -8,10 +8,13 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, is_own_pattern, like_pattern, similar_pattern};
 use quire_syntax::visit_expressions;
+use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::syntax::ast::call;
+use crate::syntax::casts::cast_parts;
 use crate::syntax::collations;
+use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
 use crate::syntax::set_returning::gives_rows;
@@ -76,7 +79,7 @@ pub(crate) fn rewrite(expr: &mut Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
 pub(crate) fn match_own_patterns(expr: &mut Expr) {
     use BinaryOperator::{PGRegexIMatch, PGRegexMatch, PGRegexNotIMatch, PGRegexNotMatch};
     let Expr::BinaryOp { left, op: op @ (PGRegexMatch | PGRegexIMatch | PGRegexNotMatch | PGRegexNotIMatch), right } = expr else { return };
-    let written = if let Expr::Value(pattern) = right.as_ref() { pattern.clone().into_string() } else { None };
+    let written = written_text(right);
     if !written.as_deref().is_some_and(is_own_pattern) {
         const DOT_MATCHES_ALL: &str = "(?s)";
         match written {
@@ -95,6 +98,15 @@ pub(crate) fn match_own_patterns(expr: &mut Expr) {
         PGRegexMatch | PGRegexIMatch => matched,
         _ => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(matched) },
     };
+}
+
+/// A constant in quotes, also as dumps write it: `'a'::text`.
+fn written_text(expr: &Expr) -> Option<String> {
+    match expr {
+        Expr::Value(value) => value.clone().into_string(),
+        Expr::Nested(inner) => written_text(inner),
+        _ => cast_parts(expr).filter(|(_, ty)| *ty == Some(SqlType::Text)).and_then(|(inner, _)| written_text(inner)),
+    }
 }
 
 /// Operators that are LIKE and ILIKE under another name.
@@ -256,50 +268,20 @@ fn array_of(mut query: Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Exp
     Ok(call("quire_array", vec![Expr::Subquery(Box::new(query))]))
 }
 
-/// Operators that OPERATOR(pg_catalog.…) can name.
-const BUILT_IN: [BinaryOperator; 30] = {
-    use BinaryOperator as Op;
-    [
-        Op::Plus,
-        Op::Minus,
-        Op::Multiply,
-        Op::Divide,
-        Op::Modulo,
-        Op::PGExp,
-        Op::Eq,
-        Op::NotEq,
-        Op::Lt,
-        Op::LtEq,
-        Op::Gt,
-        Op::GtEq,
-        Op::StringConcat,
-        Op::PGRegexMatch,
-        Op::PGRegexIMatch,
-        Op::PGRegexNotMatch,
-        Op::PGRegexNotIMatch,
-        Op::PGLikeMatch,
-        Op::PGILikeMatch,
-        Op::PGNotLikeMatch,
-        Op::PGNotILikeMatch,
-        Op::BitwiseAnd,
-        Op::BitwiseOr,
-        Op::PGBitwiseXor,
-        Op::PGBitwiseShiftLeft,
-        Op::PGBitwiseShiftRight,
-        Op::PGOverlap,
-        Op::Arrow,
-        Op::LongArrow,
-        Op::AtArrow,
-    ]
-};
-
-/// `OPERATOR(pg_catalog.+)` is `+`, but binds as other operators do, which the parser has seen to.
+/// `OPERATOR(pg_catalog.+)` is `+`, but binds as other operators do, which the parser has seen to. Users make no operators: those of other
+/// schemas are an extension's. `~<~` and its kind compare bytes, as `<` does here.
 pub(crate) fn unqualify(op: &mut BinaryOperator) {
-    if let BinaryOperator::PGCustomBinaryOperator(name) = op
-        && let [symbol] | [_, symbol] = name.as_slice()
-        && (name.len() == 1 || name[0] == "pg_catalog")
-        && let Some(plain) = BUILT_IN.iter().find(|plain| plain.to_string() == *symbol)
-    {
-        *op = plain.clone();
+    let (BinaryOperator::PGCustomBinaryOperator(_) | BinaryOperator::Custom(_)) = op else { return };
+    let written = match &*op {
+        BinaryOperator::PGCustomBinaryOperator(name) => name.last().cloned().unwrap_or_default(),
+        other => other.to_string(),
+    };
+    let symbol = match written.strip_prefix('~').and_then(|rest| rest.strip_suffix('~')) {
+        Some(comparison @ ("<" | "<=" | ">" | ">=")) => comparison,
+        _ if matches!(op, BinaryOperator::Custom(_)) || written.contains(char::is_alphanumeric) => return,
+        _ => &written,
+    };
+    if let Ok(Expr::BinaryOp { op: plain, .. }) = parse_sql_expression(&format!("a {symbol} b")) {
+        *op = plain;
     }
 }

@@ -13,7 +13,9 @@ use crate::syntax::alter_table::{self, FurtherAlteration};
 use crate::syntax::copy::{self, CopyStatement};
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::exclusions::{self, ExcludingTable};
+use crate::syntax::extensions::{self, ExtensionStatement};
 use crate::syntax::identifiers::fold;
+use crate::syntax::maintenance::{self, Cluster, Reindex, Vacuum};
 use crate::syntax::reader::{Reader, text};
 use crate::syntax::respelled;
 use crate::syntax::routine_parser;
@@ -22,7 +24,7 @@ use crate::syntax::sequence_options::{self, SequenceStatement};
 use crate::syntax::trigger_parser::{self, TriggerStatement};
 use crate::syntax::user_types::{CreateDomain, DomainAction, TypeAction};
 use crate::syntax::words::{is_word, word};
-use crate::syntax::{access_parser, user_types};
+use crate::syntax::{access_parser, storage_clauses, user_types};
 
 /// What a statement is to the session.
 #[derive(Clone, Debug)]
@@ -89,11 +91,10 @@ pub(crate) enum PgStatement {
         action: TypeAction,
     },
     DropIndexes(DropIndexes),
-    /// ALTER INDEX … RENAME TO
-    RenameIndex {
+    AlterIndex {
         name: ObjectName,
         if_exists: bool,
-        to: Ident,
+        action: IndexAction,
     },
     /// FETCH that shows no rows.
     Move {
@@ -118,11 +119,9 @@ pub(crate) enum PgStatement {
     Checkpoint,
     Do(DoBlock),
     Reindex(Reindex),
-    /// CLUSTER of a table, by an index; of all of them without one.
-    Cluster {
-        table: Option<ObjectName>,
-        index: Option<Ident>,
-    },
+    Cluster(Cluster),
+    Vacuum(Vacuum),
+    Extension(ExtensionStatement),
 }
 
 /// DO
@@ -151,32 +150,15 @@ pub(crate) struct DropIndexes {
     pub(crate) cascade: bool,
 }
 
-/// REINDEX
 #[derive(Clone, Debug)]
-pub(crate) struct Reindex {
-    pub(crate) what: Reindexed,
-    pub(crate) is_concurrent: bool,
-    pub(crate) name: ObjectName,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reindexed {
-    Index,
-    Table,
-    Schema,
-    Database,
-}
-
-impl Reindex {
-    /// What cannot be a part of a transaction.
-    pub(crate) fn alone(&self) -> Option<&'static str> {
-        match self.what {
-            _ if self.is_concurrent => Some("REINDEX CONCURRENTLY"),
-            Reindexed::Schema => Some("REINDEX SCHEMA"),
-            Reindexed::Database => Some("REINDEX DATABASE"),
-            Reindexed::Index | Reindexed::Table => None,
-        }
-    }
+pub(crate) enum IndexAction {
+    RenameTo(Ident),
+    /// SET (…): names, and values if they have some.
+    Set(Vec<(Ident, Option<String>)>),
+    /// RESET (…).
+    Reset(Vec<Ident>),
+    /// Where PostgreSQL stores it, and what it counts there.
+    Storage,
 }
 
 #[derive(Clone, Debug)]
@@ -380,11 +362,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         PgStatement::DropIndexes(DropIndexes { names, is_concurrent, if_exists, cascade: reader.is_cascade() })
     } else if begins(["ALTER", "INDEX"]) {
         let if_exists = reader.words(&["IF", "EXISTS"]);
-        let name = reader.name()?;
-        if !reader.words(&["RENAME", "TO"]) {
-            return Ok(None);
-        }
-        PgStatement::RenameIndex { name, if_exists, to: reader.ident()? }
+        PgStatement::AlterIndex { name: reader.name()?, if_exists, action: alter_index(&mut reader)? }
     } else if is_word(tokens.first(), "MOVE") {
         return move_cursor(tokens).map(Some);
     } else if begins(["REFRESH", "MATERIALIZED"]) {
@@ -403,10 +381,17 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         PgStatement::TwoPhase { step, name: reader.string()? }
     } else if is_word(tokens.first(), "REINDEX") {
         reader.at = 1;
-        PgStatement::Reindex(reindex(&mut reader)?)
+        PgStatement::Reindex(maintenance::reindex(&mut reader)?)
     } else if is_word(tokens.first(), "CLUSTER") {
         reader.at = 1;
-        cluster(&mut reader)?
+        PgStatement::Cluster(maintenance::cluster(&mut reader)?)
+    } else if ["VACUUM", "ANALYZE", "ANALYSE"].iter().any(|first| is_word(tokens.first(), first)) {
+        reader.at = 0;
+        PgStatement::Vacuum(maintenance::vacuum(&mut reader)?)
+    } else if begins(["CREATE", "EXTENSION"]) {
+        PgStatement::Extension(extensions::create(&mut reader)?)
+    } else if begins(["ALTER", "EXTENSION"]) {
+        PgStatement::Extension(extensions::alter(&mut reader)?)
     } else if is_word(tokens.first(), "COPY") {
         reader.at = 1;
         PgStatement::Copy(Box::new(copy::parse(&mut reader)?))
@@ -479,49 +464,24 @@ fn refresh(reader: &mut Reader<'_>) -> Result<PgStatement, SqlError> {
     Ok(PgStatement::Refresh(Refresh { view, is_concurrent, has_data }))
 }
 
-/// `REINDEX (VERBOSE) TABLE CONCURRENTLY t`
-fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
-    const KINDS: [(&str, Reindexed); 5] = [
-        ("INDEX", Reindexed::Index),
-        ("TABLE", Reindexed::Table),
-        ("SCHEMA", Reindexed::Schema),
-        ("DATABASE", Reindexed::Database),
-        ("SYSTEM", Reindexed::Database),
-    ];
-    skip_options(reader)?;
-    let Some((word, what)) = KINDS.iter().find(|(word, _)| reader.is(word)) else { return reader.unexpected() };
-    reader.word(word);
-    let is_concurrent = reader.word("CONCURRENTLY");
-    Ok(Reindex { what: *what, is_concurrent, name: reader.name()? })
-}
-
-/// `CLUSTER VERBOSE t USING i`, and the older `CLUSTER i ON t`.
-fn cluster(reader: &mut Reader<'_>) -> Result<PgStatement, SqlError> {
-    skip_options(reader)?;
-    reader.word("VERBOSE");
-    if reader.next().is_none() {
-        return Ok(PgStatement::Cluster { table: None, index: None });
-    }
-    let name = reader.name()?;
-    if reader.word("ON") {
-        let index = name.0.last().and_then(|part| part.as_ident().cloned());
-        return Ok(PgStatement::Cluster { table: Some(reader.name()?), index });
-    }
-    let index = if reader.word("USING") { Some(reader.ident()?) } else { None };
-    Ok(PgStatement::Cluster { table: Some(name), index })
-}
-
-/// `(VERBOSE, TABLESPACE x)`: how it is to be done.
-fn skip_options(reader: &mut Reader<'_>) -> Result<(), SqlError> {
-    if reader.next().is_some_and(|token| token.token == Token::LParen) {
-        reader.in_parentheses(|reader| {
-            while reader.next().is_some_and(|token| !matches!(token.token, Token::Comma | Token::RParen)) {
-                reader.at += 1;
-            }
-            Ok(())
-        })?;
-    }
-    Ok(())
+fn alter_index(reader: &mut Reader<'_>) -> Result<IndexAction, SqlError> {
+    Ok(if reader.words(&["RENAME", "TO"]) {
+        IndexAction::RenameTo(reader.ident()?)
+    } else if reader.words(&["SET", "TABLESPACE"]) {
+        storage_clauses::tablespace(reader)?;
+        IndexAction::Storage
+    } else if reader.word("SET") {
+        IndexAction::Set(reader.in_parentheses(option)?)
+    } else if reader.word("RESET") {
+        IndexAction::Reset(reader.in_parentheses(Reader::ident)?)
+    } else {
+        reader.expect(&["ALTER"])?;
+        reader.word("COLUMN");
+        value(reader)?;
+        reader.expect(&["SET", "STATISTICS"])?;
+        value(reader)?;
+        IndexAction::Storage
+    })
 }
 
 fn alter_view(reader: &mut Reader<'_>) -> Result<AlterView, SqlError> {

@@ -16,19 +16,20 @@ use crate::syntax::function_forms::{ALL_ATTRIBUTES, VARIADIC_MARK};
 use crate::syntax::select_into;
 use crate::syntax::words::{at, closing, is, is_word, keyword, word, words};
 use crate::syntax::{
-    conflict_target, create_table_as, current_of, merge_actions, overriding, tokens_ddl, tokens_locking, tokens_only, tokens_sequence,
-    tokens_subscripts,
+    conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_locking, tokens_only,
+    tokens_sequence, tokens_subscripts, tokens_table,
 };
 
 /// A statement in the parser's spelling.
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let statement = tokens_table::rewrite(storage_clauses::leave_out(statement)?);
     let statement = expressions(tokens_subscripts::rewrite(tokens_locking::rewrite(tokens_only::rewrite(statement))));
     whole_statement(tokens_ddl::rewrite(tokens_sequence::rewrite(statement)))
 }
 
 /// A part of a statement that the parser does not know, with types and expressions in its spelling.
 pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    expressions(tokens_subscripts::rewrite(part))
+    expressions(tokens_subscripts::rewrite(tokens_table::rewrite(part)))
 }
 
 /// The parser's tree of such a statement.
@@ -43,21 +44,36 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     while i < tokens.len() {
         let span = tokens[i].span;
         match keyword(tokens.get(i)) {
+            // trim(both from x) is trim(x).
+            Keyword::BOTH if keyword(tokens.get(i + 1)) == Keyword::FROM && is(tokens.get(i.wrapping_sub(1)), &Token::LParen) => {
+                tokens.drain(i..i + 2);
+                continue;
+            }
             // trim(leading from x): of blanks.
-            Keyword::LEADING | Keyword::TRAILING | Keyword::BOTH
+            Keyword::LEADING | Keyword::TRAILING
                 if keyword(tokens.get(i + 1)) == Keyword::FROM && is(tokens.get(i.wrapping_sub(1)), &Token::LParen) =>
             {
                 tokens.insert(i + 1, at(span, Token::SingleQuotedString(" ".into())));
             }
-            // (TABLE t) as a relation.
-            Keyword::TABLE
-                if is(tokens.get(i.wrapping_sub(1)), &Token::LParen)
-                    && matches!(tokens.get(i + 1), Some(next) if matches!(next.token, Token::Word(_))) =>
-            {
-                let mut select = words(span, "SELECT FROM");
-                select.insert(1, at(span, Token::Mul));
-                tokens.splice(i..i + 1, select);
+            // trim(from x)
+            Keyword::TRIM if is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i + 2)) == Keyword::FROM => {
+                tokens.remove(i + 2);
             }
+            // What holds when nothing is said.
+            Keyword::BETWEEN if is_word(tokens.get(i + 1), "ASYMMETRIC") => drop(tokens.remove(i + 1)),
+            Keyword::EXCLUDE if is_word(tokens.get(i + 1), "NO") && is_word(tokens.get(i + 2), "OTHERS") => drop(tokens.drain(i..i + 3)),
+            Keyword::FOR if is_word(tokens.get(i + 1), "READ") && is_word(tokens.get(i + 2), "ONLY") => drop(tokens.drain(i..i + 3)),
+            // interval(0) '1.5 s': the parser would leave the digits aside.
+            Keyword::INTERVAL
+                if is(tokens.get(i + 1), &Token::LParen)
+                    && is(tokens.get(i + 3), &Token::RParen)
+                    && matches!(tokens.get(i + 4).map(|t| &t.token), Some(Token::SingleQuotedString(_))) =>
+            {
+                tokens[i..i + 5].rotate_right(1);
+                tokens.insert(i + 1, at(span, Token::DoubleColon));
+            }
+            // FROM f(x) AS (a int): the relation is called as the function is.
+            Keyword::AS if let Some(function) = function_before_columns(&tokens, i) => tokens.insert(i + 1, tokens[function].clone()),
             // GROUPING SETS (a, GROUPING SETS (b, c)): those within are some more.
             Keyword::SETS if keyword(tokens.get(i.wrapping_sub(1))) == Keyword::GROUPING && is_among_sets(&tokens[..i - 1]) => {
                 if let Some(end) = closing(&tokens, i + 1) {
@@ -209,6 +225,27 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         i += 1;
     }
     tokens
+}
+
+/// Where the name of a function stands whose columns are listed behind this AS, without a name for the relation.
+fn function_before_columns(tokens: &[TokenWithSpan], at_as: usize) -> Option<usize> {
+    use Keyword as K;
+    let begins_column = |token: &TokenWithSpan| {
+        let is_query = matches!(keyword(Some(token)), K::SELECT | K::VALUES | K::WITH | K::INSERT | K::UPDATE | K::DELETE | K::MERGE);
+        matches!(token.token, Token::Word(_)) && !is_query
+    };
+    if !is(tokens.get(at_as.checked_sub(1)?), &Token::RParen)
+        || !is(tokens.get(at_as + 1), &Token::LParen)
+        || !begins_column(tokens.get(at_as + 2)?)
+    {
+        return None;
+    }
+    let mut depth = 0;
+    let open = tokens[..at_as].iter().rposition(|t| {
+        depth += i32::from(t.token == Token::RParen) - i32::from(t.token == Token::LParen);
+        depth == 0
+    })?;
+    open.checked_sub(1).filter(|name| matches!(tokens[*name].token, Token::Word(_)))
 }
 
 /// Whether what follows these tokens stands directly in GROUPING SETS.
@@ -365,15 +402,10 @@ fn whole_statement(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>,
     }
     if is_word(tokens.first(), "ABORT") {
         tokens[0] = word(span, "ROLLBACK");
-    } else if is_word(tokens.first(), "VACUUM") || keyword(tokens.first()) == Keyword::ANALYZE || is_word(tokens.first(), "ANALYSE") {
-        if is_word(tokens.first(), "ANALYSE") {
-            tokens[0] = word(span, "ANALYZE");
-        }
-        maintenance(&mut tokens);
+    } else if keyword(tokens.first()) == Keyword::SET {
+        named_settings(&mut tokens);
     } else if tokens.iter().any(|t| keyword(Some(t)) == Keyword::MERGE) {
         merge_actions::rewrite(&mut tokens);
-    } else if keyword(tokens.first()) == Keyword::TABLE {
-        tokens.splice(0..1, words(span, "SELECT * FROM"));
     } else if keyword(tokens.first()) == Keyword::CREATE {
         create_table_as::rewrite(&mut tokens)?;
     } else if matches!(keyword(tokens.first()), Keyword::FETCH) && tokens.len() == 2 {
@@ -411,16 +443,15 @@ fn deferrable(tokens: &mut Vec<TokenWithSpan>) {
     tokens.drain(at - 1 - usize::from(is_listed)..=at);
 }
 
-/// VACUUM and ANALYZE: their options make no difference here, and the parser knows few of them.
-fn maintenance(tokens: &mut Vec<TokenWithSpan>) {
-    if is(tokens.get(1), &Token::LParen)
-        && let Some(end) = closing(tokens, 1)
-    {
-        tokens.drain(1..=end);
-    }
-    while ["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE"].iter().any(|option| is_word(tokens.get(1), option)) {
-        tokens.remove(1);
-    }
+/// `SET SCHEMA 's'`, `SET XML OPTION DOCUMENT`: the standard's words for two settings.
+fn named_settings(tokens: &mut Vec<TokenWithSpan>) {
+    let name = 1 + usize::from(is_word(tokens.get(1), "LOCAL") || is_word(tokens.get(1), "SESSION"));
+    let (count, setting) = match &tokens[name.min(tokens.len())..] {
+        [schema, _] if is_word(Some(schema), "SCHEMA") => (1, "search_path TO"),
+        [xml, option, _] if is_word(Some(xml), "XML") && is_word(Some(option), "OPTION") => (2, "xmloption TO"),
+        _ => return,
+    };
+    tokens.splice(name..name + count, words(tokens[name].span, setting));
 }
 
 #[cfg(test)]
@@ -430,7 +461,7 @@ mod tests {
     #[test]
     fn what_the_parser_lacks_is_respelled() {
         check("ABORT; TABLE t", "ROLLBACK; SELECT * FROM t");
-        check("VACUUM (VERBOSE) ANALYZE t", "VACUUM t");
+        check("SET LOCAL SCHEMA 's'", "SET LOCAL search_path = 's'");
         check("SELECT 1 WHERE 1 IN (VALUES (1), (2))", "SELECT 1 WHERE 1 IN (SELECT * FROM (VALUES (1), (2)))");
         check("UPDATE t SET (a, b) = (VALUES (f(1, 2), 'x'))", "UPDATE t SET (a, b) = (SELECT f(1, 2) AS \"column1\", 'x' AS \"column2\")");
         check("SELECT 1 WHERE 1 = ANY (VALUES (1), (2))", "SELECT 1 WHERE 1 = ANY(SELECT * FROM (VALUES (1), (2)))");

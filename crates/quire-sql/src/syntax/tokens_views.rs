@@ -1,9 +1,9 @@
-//! `CREATE VIEW … WITH CHECK OPTION` in the parser's spelling.
+//! `CREATE VIEW … WITH CHECK OPTION` and `CREATE RECURSIVE VIEW` in the parser's spelling.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::syntax::words::{at, is, is_word, keyword, word};
+use crate::syntax::words::{at, closing, is, is_word, keyword, word, words};
 
 /// `AS query WITH LOCAL CHECK OPTION` becomes `WITH (check_option = 'local') AS query`: one more parameter of the view.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
@@ -13,6 +13,9 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
         return;
     }
     say_true(tokens);
+    if is_word(tokens.get(before), "RECURSIVE") {
+        recursive(tokens, before);
+    }
     let ends_so = |words: &[&str]| {
         let first = tokens.len().checked_sub(words.len());
         first.filter(|first| words.iter().enumerate().all(|(i, word)| is_word(tokens.get(first + i), word)))
@@ -36,6 +39,19 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
             tokens.splice(query..query, with);
         }
     }
+}
+
+/// `RECURSIVE VIEW v (a) AS query` becomes `VIEW v (a) AS WITH RECURSIVE v (a) AS (query) SELECT a FROM v`.
+fn recursive(tokens: &mut Vec<TokenWithSpan>, at_recursive: usize) {
+    let Some(query) = tokens.iter().position(|token| keyword(Some(token)) == Keyword::AS) else { return };
+    let Some(open) = (at_recursive..query).find(|i| is(tokens.get(*i), &Token::LParen)) else { return };
+    let Some(close) = closing(tokens, open).filter(|close| *close < query) else { return };
+    let (span, named) = (tokens[query].span, tokens[open - 1..=close].to_vec());
+    let columns = named[2..named.len() - 1].iter().cloned();
+    tokens.extend([at(span, Token::RParen), word(span, "SELECT")].into_iter().chain(columns).chain([word(span, "FROM"), named[0].clone()]));
+    let with = words(span, "WITH RECURSIVE").into_iter().chain(named).chain([word(span, "AS"), at(span, Token::LParen)]);
+    tokens.splice(query + 1..query + 1, with);
+    tokens.remove(at_recursive);
 }
 
 /// `WITH (security_invoker)` says that it is so.

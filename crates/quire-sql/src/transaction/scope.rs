@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Weak};
 
 use datafusion::common::Result;
@@ -87,6 +88,8 @@ pub(crate) struct ScopeCell {
     own_sequences: Arc<Mutex<OwnSequences>>,
     /// Whose rights count, where it is not the session's role: within functions with their owners' rights.
     pub(crate) acting: Mutex<Option<RoleId>>,
+    /// How many triggers are under way, one within the other.
+    pub(crate) trigger_depth: Arc<AtomicI32>,
     /// Who runs the functions that expressions call.
     pub(crate) calls: Arc<Calls>,
     /// Those that the planner was last told of.
@@ -119,6 +122,7 @@ impl ScopeCell {
             sequences: None,
             own_sequences: Arc::default(),
             acting: Mutex::default(),
+            trigger_depth: Arc::default(),
             calls: Arc::default(),
             functions: Mutex::default(),
         }
@@ -214,7 +218,12 @@ impl ScopeCell {
 
     /// With what statements of functions share with those that call them.
     pub(crate) fn called_from(self, caller: &ScopeCell) -> ScopeCell {
-        ScopeCell { own_sequences: caller.own_sequences.clone(), inbox: caller.inbox.clone(), ..self }
+        ScopeCell {
+            own_sequences: caller.own_sequences.clone(),
+            inbox: caller.inbox.clone(),
+            trigger_depth: caller.trigger_depth.clone(),
+            ..self
+        }
     }
 
     pub(crate) fn get(&self) -> Scope {

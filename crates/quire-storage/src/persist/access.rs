@@ -27,7 +27,9 @@ pub(super) fn writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) 
             out.push(clear(b'o', &[id.0.into()]));
         }
         CatalogChange::DropSchema(id) => out.extend([b'v', b'w'].map(|prefix| clear(prefix, &[id.0.into()]))),
-        CatalogChange::Database(DatabaseChange { was: Some(database), now: None }) => out.push(clear(b'v', &[database.id.0.into()])),
+        CatalogChange::Database(DatabaseChange { was: Some(database), now: None }) => {
+            out.extend([b'v', b'w'].map(|prefix| clear(prefix, &[database.id.0.into()])));
+        }
         CatalogChange::CreateSchema(_)
         | CatalogChange::RenameSchema { .. }
         | CatalogChange::CreateTable(_)
@@ -91,5 +93,6 @@ fn defaults_key(of: DefaultsFor) -> Vec<u8> {
         ObjectKind::Function => 3,
         ObjectKind::Type => 4,
     };
-    key(b'w', &[of.schema.map_or(0, |schema| schema.0.into()), of.owner.0.into(), kind])
+    let place = of.schema.map(|schema| schema.0).or(of.database.map(|database| database.0));
+    key(b'w', &[place.map_or(0, u64::from), of.owner.0.into(), kind])
 }

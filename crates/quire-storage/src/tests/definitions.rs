@@ -175,7 +175,7 @@ fn what_is_written_of_rights_is_what_is_read_again() {
     let grant = |on| AccessChange::Grants { on, was: None, now: Some(grants.clone()) };
     let owner = |of| AccessChange::Owner { of, was: FIRST_ROLE.0, now: a.id };
     let defaults = |schema, kind, was: bool| AccessChange::Defaults {
-        of: DefaultsFor { owner: a.id, schema, kind },
+        of: DefaultsFor { owner: a.id, schema, database: None, kind },
         was: was.then(|| grants.clone()),
         now: (!was).then(|| grants.clone()),
     };

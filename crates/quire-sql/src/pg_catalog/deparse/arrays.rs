@@ -4,15 +4,15 @@ use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, Expr, Subscrip
 use quire_functions::quoted;
 use quire_types::SqlType;
 
-use super::{Node, Printed, Printer, Ty, operator_name, simple};
+use super::types::{Ty, common, spelled};
+use super::{Node, Printed, Printer, operator_name, simple, untyped};
 use crate::syntax::identifiers::fold;
 
 impl Printer<'_> {
-    /// The items have the type of the first that has any; literals alone are texts.
+    /// The items have the type that all of them become.
     pub(super) fn array(&self, items: &[Expr]) -> Option<Printed> {
         let items = items.iter().map(|item| self.print(item)).collect::<Option<Vec<_>>>()?;
-        let typed = items.iter().find_map(|item| if let Ty::Of(ty) = item.ty { Some(ty) } else { None });
-        let ty = typed.unwrap_or(SqlType::Text);
+        let ty = common(items.iter().map(|item| item.ty))?;
         let texts: Vec<String> = items.iter().map(|item| self.coerced(item, ty).text).collect();
         Some(simple(format!("ARRAY[{}]", texts.join(", ")), Ty::Of(ty.array())))
     }
@@ -23,9 +23,11 @@ impl Printer<'_> {
         match (value.ty, array.ty) {
             (Ty::Literal, Ty::Of(ty)) => value = self.coerced(&value, ty.element()?),
             (Ty::Of(ty), Ty::Literal) => array = self.coerced(&array, ty.array()),
-            _ => {}
+            _ => (value, array) = (untyped(value), untyped(array)),
         }
-        let text = format!("{} {} {word} ({})", self.inside(&value, Node::Operator, true), operator_name(op)?, array.text);
+        let item = if let Ty::Of(ty) = array.ty { ty.element().map_or(Ty::Other, Ty::Of) } else { Ty::Other };
+        let operator = spelled(&operator_name(op)?, value.ty, item);
+        let text = format!("{} {operator} {word} ({})", self.inside(&value, Node::Operator, true), array.text);
         Some(self.finished(text, Ty::Of(SqlType::Bool), Node::Operator))
     }
 

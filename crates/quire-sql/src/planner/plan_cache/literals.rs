@@ -18,7 +18,7 @@ use quire_types::SqlType;
 
 use crate::planner::pg_operators::constant_sum;
 use crate::syntax::ast::constraint_mut;
-use crate::syntax::normalize::interval_text;
+use crate::syntax::interval_fields::interval_text;
 use crate::values::{Home, is_relative, parse_text, write_text};
 
 /// What stands in a literal's place begins with this.
