@@ -130,12 +130,15 @@ async fn a_dump_has_each_thing_behind_those_that_it_needs() -> Result<()> {
         CREATE VIEW called AS SELECT * FROM a_rows() WITH ORDINALITY;
         CREATE VIEW gathered AS SELECT (SELECT json_agg(u) FROM u)::text AS rows;
         CREATE VIEW grouped AS SELECT id, a, count(*) FROM u GROUP BY id;
+        CREATE VIEW a_named AS SELECT 'u'::regclass AS of;
+        CREATE TABLE b_log (of regclass DEFAULT 'u'::regclass);
         CREATE MATERIALIZED VIEW z_kept AS SELECT a FROM u;
         CREATE MATERIALIZED VIEW a_kept AS SELECT * FROM z_kept;
         ALTER MATERIALIZED VIEW a_kept RENAME a TO b;";
     let look = "
         INSERT INTO u DEFAULT VALUES RETURNING *;
         SELECT * FROM called ORDER BY 1; SELECT length(rows) FROM gathered; SELECT * FROM grouped ORDER BY 1; SELECT b FROM a_kept;
+        INSERT INTO b_log DEFAULT VALUES RETURNING *; SELECT * FROM a_named;
         SELECT viewname FROM pg_views WHERE definition LIKE '%quire%' AND schemaname = 'public';";
     check(database, look).await
 }

@@ -200,6 +200,7 @@ const PARAMETERS: &[Parameter] = &[
     p("quire.shared_subplans", "on", Kind::Bool, "A part that occurs twice in a query is computed once."),
     p("quire.tabulated_conditions", "on", Kind::Bool, "Scans remember the answers of joins' conditions."),
     p("quire.target_partitions", "0", Kind::Int(0, 1024, Unit::None), "Partitions of a query; 0 is the number of processors."),
+    inert("quote_all_identifiers", "off", Kind::Bool, "puts all names of definitions in quotes"),
     inert("random_page_cost", "4", COST, "is the cost of a random page"),
     p("role", "none", Kind::Role, "Role whose rights the session has instead of its user's."),
     p("row_security", "on", Kind::Bool, "Off: a statement fails that would not see all rows because of a policy."),

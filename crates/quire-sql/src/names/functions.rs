@@ -64,7 +64,10 @@ pub(crate) fn function_type(syntax: &TypeSyntax, resolver: &Resolver<'_>) -> Res
         NamedType::OfColumn(name) => return type_of_column(name, resolver),
         NamedType::Type(ty) => ty.clone(),
     };
-    let name = ty.to_string().to_lowercase();
+    let name = match &ty {
+        DataType::Custom(name, _) => split(name).map(|(schema, name)| schema.map_or(name.clone(), |schema| format!("{schema}.{name}")))?,
+        other => other.to_string().to_lowercase(),
+    };
     let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
     if let Some(system) = SYSTEM_TYPES.iter().find(|system| **system == name) {
         let oid = builtin_types::oid_by_name(system).and_then(|oid| u32::try_from(oid).ok());

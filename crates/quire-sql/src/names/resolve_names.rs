@@ -228,6 +228,13 @@ impl<'a> Names<'a> {
                 let (TableFactor::Table { name, .. } | TableFactor::Function { name, .. }) = factor else { return Ok(()) };
                 without_system_schema(name);
                 extension_functions::without_schema(name, &FunctionArguments::None, &self.resolver())?;
+                // The planner takes quotes for a part of a function's name.
+                if let [ObjectNamePart::Identifier(function)] = name.0.as_mut_slice()
+                    && function.value.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
+                    && !is_reserved(&function.value)
+                {
+                    function.quote_style = None;
+                }
                 populated_records::write_out(factor);
                 Ok(())
             }

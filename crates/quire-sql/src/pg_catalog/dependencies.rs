@@ -2,7 +2,7 @@
 
 use quire_types::{
     AttributeDef, Catalog, ColumnId, ConstraintDef, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef,
-    TypeId, TypeKind, ViewDef, ViewRead,
+    TableId, TypeId, TypeKind, ViewDef, ViewRead,
 };
 
 use crate::base::builtin::{BLOOM, EXTENSIONS as EXTENSIONS_BUILT_IN};
@@ -13,6 +13,7 @@ use crate::names::sequence_defaults::sequences_of;
 use crate::names::view_references::written;
 use crate::pg_catalog::constraints::{attribute_number, referenced_index};
 use crate::pg_catalog::extensions;
+use crate::pg_catalog::object_names::relations_named;
 use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
@@ -49,9 +50,11 @@ fn row(thing: Thing, on: Thing, kind: &str) -> Row {
     ])
 }
 
-/// What a definition's text depends on: the users' functions and types that it names, and the sequences that it takes values from.
+/// What a definition's text depends on: the users' functions, types and relations that it names, and the sequences that it takes values from.
 fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
     let mut things: Vec<Thing> = sequences_of(sql).into_iter().map(|sequence| (CLASSES, sequence.0.into(), 0)).collect();
+    let is_there = |id: TableId| catalog.tables.contains_key(&id) || catalog.views.contains_key(&id) || catalog.sequences.contains_key(&id);
+    things.extend(relations_named(sql).filter(|id| u32::try_from(*id).is_ok_and(|id| is_there(TableId(id)))).map(|id| (CLASSES, id, 0)));
     // Lasting names are in quotes, and have a colon.
     for name in sql.split('"').skip(1).step_by(2).filter(|name| name.contains(':')) {
         let digits = name.split(':').nth(1).map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default());

@@ -175,15 +175,30 @@ fn name_of(seen: &Seen<'_>, of: Reg, oid: i64) -> String {
     name.unwrap_or_else(|| oid.to_string())
 }
 
-/// A definition's text with names in its constants of these types, which it keeps as numbers.
-pub(super) fn with_constants_named(seen: &Seen<'_>, definition: String) -> String {
+/// The type and the number of a constant of these types, in a definition's text.
+fn constant(found: &Captures<'_>) -> Option<(Reg, i64)> {
+    let mut parts = found.iter().skip(1).flatten().map(|part| part.as_str());
+    let oid = parts.next()?.parse().ok()?;
+    Some((Reg::named(&parts.next()?.to_lowercase())?, oid))
+}
+
+fn constants() -> &'static Regex {
     // What is in quotes is passed over.
     const CONSTANTS: &str = r#"(?i)'[^']*'|"[^"]*"|\((\d+)\)::(reg\w+)|\b(\d+)::(reg\w+)|CAST\((\d+) AS (reg\w+)\)"#;
     static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANTS).expect("the pattern is a constant"));
+    &PATTERN
+}
+
+/// The relations that a definition's constants name.
+pub(super) fn relations_named(definition: &str) -> impl Iterator<Item = i64> {
+    constants().captures_iter(definition).filter_map(|found| constant(&found)).filter(|(of, _)| *of == Reg::Class).map(|(_, oid)| oid)
+}
+
+/// A definition's text with names in its constants of these types, which it keeps as numbers.
+pub(super) fn with_constants_named(seen: &Seen<'_>, definition: String) -> String {
     let named = |found: &Captures<'_>| {
-        let mut parts = found.iter().skip(1).flatten().map(|part| part.as_str());
-        let (oid, of) = (parts.next()?.parse().ok()?, Reg::named(&parts.next()?.to_lowercase())?);
+        let (of, oid) = constant(found)?;
         Some(format!("'{}'::{}", name_of(seen, of, oid).replace('\'', "''"), of.name()))
     };
-    PATTERN.replace_all(&definition, |found: &Captures<'_>| named(found).unwrap_or_else(|| found[0].to_string())).into_owned()
+    constants().replace_all(&definition, |found: &Captures<'_>| named(found).unwrap_or_else(|| found[0].to_string())).into_owned()
 }

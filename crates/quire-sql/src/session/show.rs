@@ -25,7 +25,6 @@ pub(crate) fn setting_text(value: &Expr) -> String {
             Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => text.clone(),
             other => other.to_string(),
         },
-        Expr::Identifier(ident) if ident.quote_style == Some('"') => format!("\"{}\"", ident.value),
         Expr::Identifier(ident) => ident.value.clone(),
         Expr::UnaryOp { op: UnaryOperator::Minus, expr } => format!("-{}", setting_text(expr)),
         other => other.to_string(),

@@ -140,6 +140,10 @@ pub(crate) fn custom_type(name: &ObjectName, modifiers: &[String]) -> Result<Sql
             ("timestamp", None) => return Ok(SqlType::Timestamp),
             ("interval", None) => return Ok(SqlType::Interval),
             ("numeric", None) => return Ok(SqlType::NUMERIC),
+            ("numeric", Some(precision)) => {
+                let scale = modifiers.get(1).and_then(|scale| scale.parse().ok()).unwrap_or_default();
+                return sql_type(&DataType::Numeric(ExactNumberInfo::PrecisionAndScale(u64::from(precision), scale)));
+            }
             ("uuid", None) => return Ok(SqlType::Uuid),
             ("bytea", None) => return Ok(SqlType::Bytea),
             ("text", None) => return Ok(SqlType::Text),
