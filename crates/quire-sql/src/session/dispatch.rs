@@ -19,7 +19,6 @@ use crate::session::transaction_block::{Block, is_transaction_control, leaves_fa
 use crate::session::{explain, notifications, prepared_statements, show};
 use crate::syntax::access::AccessStatement;
 use crate::syntax::copy::CopyStatement;
-use crate::syntax::maintenance::{Cluster, VACUUM, Vacuum};
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::pg_statement::PgStatement;
 use crate::syntax::routines::RoutineStatement;
@@ -108,14 +107,12 @@ impl Session {
                 return self.run_call(call.clone()).await;
             }
         }
-        self.begin_shared().await?;
+        match statement.alone() {
+            Some(what) => self.check_outside(what)?,
+            None => self.begin_shared().await?,
+        }
         match statement.as_ref() {
             PgStatement::Move { cursor, direction } => return self.move_cursor(cursor, direction).await,
-            PgStatement::CreateDatabase(_) => self.check_outside("CREATE DATABASE")?,
-            PgStatement::DropDatabase(_) => self.check_outside("DROP DATABASE")?,
-            PgStatement::Cluster(Cluster { table: None, .. }) => self.check_outside("CLUSTER")?,
-            PgStatement::Vacuum(Vacuum { tag: VACUUM, .. }) => self.check_outside(VACUUM)?,
-            PgStatement::Reindex(reindex) => reindex.alone().map_or(Ok(()), |what| self.check_outside(what))?,
             PgStatement::Access(AccessStatement::Become { what, local, role, resets }) => {
                 self.become_role(*what, *local, role.as_ref()).await?;
                 return Ok(Response::Complete(if *resets { "RESET" } else { "SET" }.into()));

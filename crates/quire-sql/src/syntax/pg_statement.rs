@@ -15,7 +15,7 @@ use crate::syntax::dialect::PgDialect;
 use crate::syntax::exclusions::{self, ExcludingTable};
 use crate::syntax::extensions::{self, ExtensionStatement};
 use crate::syntax::identifiers::fold;
-use crate::syntax::maintenance::{self, Cluster, Reindex, Vacuum};
+use crate::syntax::maintenance::{self, Cluster, Reindex, VACUUM, Vacuum};
 use crate::syntax::reader::{Reader, text};
 use crate::syntax::respelled;
 use crate::syntax::routine_parser;
@@ -122,6 +122,20 @@ pub(crate) enum PgStatement {
     Cluster(Cluster),
     Vacuum(Vacuum),
     Extension(ExtensionStatement),
+}
+
+impl PgStatement {
+    /// What it is called, if it cannot be a part of a transaction.
+    pub(crate) fn alone(&self) -> Option<&'static str> {
+        match self {
+            PgStatement::CreateDatabase(_) => Some("CREATE DATABASE"),
+            PgStatement::DropDatabase(_) => Some("DROP DATABASE"),
+            PgStatement::Cluster(Cluster { table: None, .. }) => Some("CLUSTER"),
+            PgStatement::Vacuum(Vacuum { tag: VACUUM, .. }) => Some(VACUUM),
+            PgStatement::Reindex(reindex) => reindex.alone(),
+            _ => None,
+        }
+    }
 }
 
 /// DO
