@@ -431,7 +431,8 @@ impl StatementContext {
         }
         let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
         self.check_settled(&old, transaction).await?;
-        let NewTable { mut def, sequences, .. } = builder.finish()?;
+        let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
+        notices.into_iter().for_each(|notice| self.notice("NOTICE", "00000", notice));
         origins.resize(def.constraints.len(), None);
         // Values may become others where no type does.
         if def == *old && sequences.is_empty() && !rewrite {

@@ -161,7 +161,7 @@ impl<'a> TableBuilder<'a> {
             let declared = option.name.as_ref().map(fold);
             match &option.option {
                 ColumnOption::Null => {}
-                ColumnOption::Collation(collation) => collations::check(collation)?,
+                ColumnOption::Collation(collation) => self.notices.extend(collations::check_of_column(collation, &name)?),
                 ColumnOption::NotNull if column.options.iter().any(|other| other.option == ColumnOption::Null) => {
                     let message = format!("conflicting NULL/NOT NULL declarations for column \"{name}\" of table \"{}\"", self.def.name);
                     return Err(SqlError::syntax(message));

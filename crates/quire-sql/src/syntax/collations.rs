@@ -15,6 +15,14 @@ pub(crate) fn check(collation: &ObjectName) -> Result<(), SqlError> {
     })
 }
 
+/// Of a column, whose table would be lost for it, that of a language is no error: this gives what the user is to be told.
+pub(crate) fn check_of_column(collation: &ObjectName, column: &str) -> Result<Option<String>, SqlError> {
+    match check(collation) {
+        Err(error) if error.code == "0A000" => Ok(Some(format!("{}: column \"{column}\" is ordered by its bytes", error.message))),
+        checked => checked.map(|()| None),
+    }
+}
+
 pub(crate) fn check_name(name: &str) -> Result<(), SqlError> {
     if COLLATIONS.contains(&name) || name == "C.UTF-8" {
         return Ok(());
