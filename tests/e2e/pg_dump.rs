@@ -132,6 +132,7 @@ async fn a_dump_has_each_thing_behind_those_that_it_needs() -> Result<()> {
         CREATE VIEW grouped AS SELECT id, a, count(*) FROM u GROUP BY id;
         CREATE VIEW a_named AS SELECT 'u'::regclass AS of;
         CREATE TABLE b_log (of regclass DEFAULT 'u'::regclass);
+        CREATE VIEW summed AS SELECT u.a, sum(z_next(u.a)) AS total FROM (u JOIN u v ON u.a = v.a) GROUP BY u.a;
         CREATE MATERIALIZED VIEW z_kept AS SELECT a FROM u;
         CREATE MATERIALIZED VIEW a_kept AS SELECT * FROM z_kept;
         ALTER MATERIALIZED VIEW a_kept RENAME a TO b;";
@@ -139,6 +140,7 @@ async fn a_dump_has_each_thing_behind_those_that_it_needs() -> Result<()> {
         INSERT INTO u DEFAULT VALUES RETURNING *;
         SELECT * FROM called ORDER BY 1; SELECT length(rows) FROM gathered; SELECT * FROM grouped ORDER BY 1; SELECT b FROM a_kept;
         INSERT INTO b_log DEFAULT VALUES RETURNING *; SELECT * FROM a_named;
+        SELECT *, pg_get_viewdef('summed') FROM summed;
         SELECT viewname FROM pg_views WHERE definition LIKE '%quire%' AND schemaname = 'public';";
     check(database, look).await
 }

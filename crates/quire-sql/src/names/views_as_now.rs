@@ -110,8 +110,12 @@ pub(crate) fn in_policy(condition: &mut Expr, reads: &[ViewRead], table: &TableD
 pub(crate) fn with_names(mut query: Query, view: &ViewDef, resolver: &Resolver<'_>) -> Query {
     let wanted: Vec<&String> = view.columns.iter().map(|(name, _)| name).collect();
     let given = result_names(&query, resolver).unwrap_or_default();
-    // A function may have another name by now, too.
-    if given.iter().eq(wanted.iter().copied()) && !view.sql.contains(user_calls::PREFIX) {
+    // A function may have another name by now, too, and so a result that is called after it.
+    let is_named = |item: &SelectItem| {
+        matches!(item, SelectItem::ExprWithAlias { .. } | SelectItem::UnnamedExpr(Expr::Identifier(_) | Expr::CompoundIdentifier(_)))
+    };
+    let are_named = leading_select(&mut query.body).is_some_and(|select| select.projection.iter().all(is_named));
+    if given.iter().eq(wanted.iter().copied()) && (are_named || !view.sql.contains(user_calls::PREFIX)) {
         return query;
     }
     let is_sorted = query.order_by.is_some();
