@@ -21,9 +21,9 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-plpgsql", 1, &[]),
     ("quire-bench", 1, &["quire-kit"]),
     ("quire-scan", 2, &["quire-kit", "quire-segment"]),
-    ("quire-optimizer", 2, &[]),
+    ("quire-optimizer", 2, &["quire-walk"]),
     ("quire-functions", 2, &["quire-kit"]),
-    ("quire-syntax", 2, &[]),
+    ("quire-walk", 1, &[]),
     ("quire-client", 2, &["quire-kit", "quire-link", "quire-proto"]),
     (
         "quire-storage",
@@ -37,7 +37,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-kit",
             "quire-link",
             "quire-functions",
-            "quire-syntax",
+            "quire-walk",
             "quire-plpgsql",
             "quire-optimizer",
             "quire-scan",
@@ -76,7 +76,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 
 /// (dependency, the crates that may name it).
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
-    ("datafusion", &["quire-sql", "quire-syntax", "quire-functions", "quire-optimizer"]),
+    ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer"]),
     ("sqlparser", &["quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),

@@ -6,10 +6,11 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinConstraint, JoinType, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::{Estimate, Estimator, OptimizerOptions, TableStatistics};
 
@@ -24,7 +25,7 @@ pub fn with_build_sides(plan: &LogicalPlan, tables: Arc<dyn TableStatistics>, op
 /// The plan with its joins turned, inputs first, and what it gives: each node is estimated once.
 fn sided(plan: LogicalPlan, estimator: &Estimator) -> Result<(Transformed<LogicalPlan>, Estimate)> {
     let mut inputs = vec![];
-    let plan = plan.map_uncorrelated_subqueries(|query| Ok(sided(query, estimator)?.0))?.transform_sibling(|plan| {
+    let plan = plan.map_own_uncorrelated(|query| Ok(sided(query, estimator)?.0))?.transform_sibling(|plan| {
         plan.map_children(|input| {
             let (input, estimate) = sided(input, estimator)?;
             inputs.push(estimate);

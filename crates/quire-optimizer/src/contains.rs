@@ -1,13 +1,14 @@
 //! Whether something is in a plan, so that rules leave all others alone.
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use quire_walk::{PlanWalk, Walk};
 
 /// Whether some node of the plan, or of a sub-query in its expressions, passes the test.
 pub fn contains_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> Result<bool>) -> Result<bool> {
     let mut is_found = false;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         is_found = test(node)?;
         Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
@@ -17,7 +18,7 @@ pub fn contains_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> Result<b
 /// Whether some expression of the node itself does, or a part of one.
 pub fn has_expression(node: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> Result<bool> {
     let mut is_found = false;
-    node.apply_expressions(|expr| {
+    node.apply_own_expressions(|expr| {
         is_found = expr.exists(|expr| Ok(test(expr)))?;
         Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;

@@ -13,12 +13,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr_rewriter::replace_col;
 use datafusion::logical_expr::utils::{can_hash, conjunction, find_valid_equijoin_key_pair, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, Join, LogicalPlan, Operator, binary_expr};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::join_order::can_be_ordered;
 use crate::rule::{contains, enabled, equality_groups};
@@ -41,7 +42,7 @@ impl OptimizerRule for ListedJoins {
         if !enabled(config, |options| options.join_reordering) {
             return self.eliminated(plan, config);
         }
-        plan.transform_down_with_subqueries(|node| {
+        plan.transform_down_throughout(|node| {
             let is_listed = match &node {
                 LogicalPlan::Filter(filter) => is_inner(&filter.input),
                 other => has_product(other),
@@ -69,7 +70,7 @@ impl ListedJoins {
         if !contains(&plan, would_lose) {
             return self.0.rewrite(plan, config);
         }
-        let changed = plan.transform_up_with_subqueries(|node| match node {
+        let changed = plan.transform_up_throughout(|node| match node {
             LogicalPlan::Join(join) if join.on.iter().any(|key| !is_of_two(key, &join)) => {
                 Ok(Transformed::yes(LogicalPlan::Join(with_conditions(join))))
             }

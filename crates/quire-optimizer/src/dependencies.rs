@@ -10,10 +10,11 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchemaRef, Dependency, FunctionalDependence, FunctionalDependencies, Result};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::rule::contains;
 
@@ -70,7 +71,7 @@ fn holds(dependence: &FunctionalDependence, aggregate: &Aggregate) -> bool {
 
 /// The plan with other schemas where one has untrue dependencies, and above.
 fn corrected(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    let Transformed { data: plan, transformed: of_subqueries, .. } = plan.map_subqueries(corrected)?;
+    let Transformed { data: plan, transformed: of_subqueries, .. } = plan.map_own_subqueries(corrected)?;
     let Transformed { data: mut plan, transformed: of_inputs, .. } = plan.map_children(corrected)?;
     if of_inputs || has_untrue(&plan) {
         without_untrue(&mut plan)?;

@@ -28,9 +28,10 @@ mod tests;
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::{Estimator, OptimizerOptions, TableStatistics};
 use cluster::{Cluster, Member, member};
@@ -61,7 +62,7 @@ impl JoinOrder {
 
     /// `plan` with all its clusters in the best order, those in sub-queries as well.
     fn optimize(&self, plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-        plan.transform_down_with_subqueries(|node| self.visit(node))
+        plan.transform_down_throughout(|node| self.visit(node))
     }
 
     fn visit(&self, plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
@@ -125,7 +126,7 @@ impl JoinOrder {
             return self.optimize(plan);
         }
         let mut inputs_seen = 0;
-        let visited = plan.map_subqueries(|query| self.optimize(query))?;
+        let visited = plan.map_own_subqueries(|query| self.optimize(query))?;
         visited.transform_sibling(|plan| {
             plan.map_children(|input| {
                 inputs_seen += 1;

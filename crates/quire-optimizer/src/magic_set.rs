@@ -28,6 +28,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinConstraint, NullEquality, Result};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, Join, JoinType, LogicalPlan, Projection, SubqueryAlias};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quire_walk::PlanWalk;
 
 use crate::rule::{GROUP_WORK, SCAN_WORK, contains, enabled, everywhere};
 use crate::shape::{Input, Origin, equalities, input_of, is_plain, name_of, node_at, origins};
@@ -160,7 +161,7 @@ impl MagicSet {
 
 fn expressions_are_plain(plan: &LogicalPlan) -> bool {
     let mut plain = true;
-    plan.apply_expressions(|expr| {
+    plan.apply_own_expressions(|expr| {
         plain &= is_plain(expr);
         Ok(TreeNodeRecursion::Continue)
     })

@@ -11,6 +11,7 @@ use datafusion::logical_expr::expr::InSubquery;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, ExprSchemable, Filter, LogicalPlan, LogicalPlanBuilder};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quire_walk::PlanWalk;
 
 use crate::rule::contains;
 
@@ -30,7 +31,7 @@ impl OptimizerRule for SoughtColumns {
         if !contains(&plan, |node| matches!(node, LogicalPlan::Filter(filter) if seeks_null(filter))) {
             return Ok(Transformed::no(plan));
         }
-        plan.transform_up_with_subqueries(|node| match node {
+        plan.transform_up_throughout(|node| match node {
             LogicalPlan::Filter(filter) if seeks_null(&filter) => with_columns(filter).map(Transformed::yes),
             other => Ok(Transformed::no(other)),
         })

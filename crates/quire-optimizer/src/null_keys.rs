@@ -7,11 +7,12 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{NullEquality, Result};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerContext, OptimizerRule};
+use quire_walk::Walk;
 
 use crate::conditions::apart;
 use crate::rule::{contains, everywhere};
@@ -81,8 +82,9 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use datafusion::common::NullEquality;
-    use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+    use datafusion::common::tree_node::TreeNodeRecursion;
     use datafusion::logical_expr::LogicalPlan;
+    use quire_walk::Walk;
 
     use super::with_null_keys;
     use crate::fixture::{optimized, tpch};

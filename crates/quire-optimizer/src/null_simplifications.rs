@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -16,6 +16,7 @@ use datafusion::logical_expr::utils::{merge_schema, split_binary, split_binary_o
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, lit};
 use datafusion::optimizer::simplify_expressions::{ExprSimplifier, SimplifyContext};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use quire_walk::{PlanWalk, Walk};
 
 /// Of more values comparisons would take long.
 const COMPARED_MAX: usize = 100;
@@ -35,7 +36,7 @@ impl OptimizerRule for WithUnknown {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let mut is_misread = false;
-        plan.apply_expressions(|expr| {
+        plan.apply_own_expressions(|expr| {
             is_misread |= would_be_misread(expr);
             Ok(if is_misread { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })?;
@@ -53,7 +54,7 @@ impl OptimizerRule for WithUnknown {
             .with_query_execution_start_time(config.query_execution_start_time());
         let simplifier = ExprSimplifier::new(context.build());
         let names = NamePreserver::new(&plan);
-        let plan = plan.map_expressions(|expr| {
+        let plan = plan.map_own_expressions(|expr| {
             if !would_be_misread(&expr) {
                 return Ok(Transformed::no(expr));
             }

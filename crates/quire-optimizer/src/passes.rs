@@ -9,9 +9,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::contains::contains_expression;
 use crate::rule::contains;
@@ -160,7 +161,7 @@ impl LateralJoins {
         if joined.transformed {
             return Ok(Transformed::yes(joined.data));
         }
-        let below = joined.data.map_subqueries(|query| self.joined(query, config))?;
+        let below = joined.data.map_own_subqueries(|query| self.joined(query, config))?;
         let below = below.transform_sibling(|plan| plan.map_children(|input| self.joined(input, config)))?;
         if below.transformed { below.map_data(LogicalPlan::recompute_schema) } else { Ok(below) }
     }

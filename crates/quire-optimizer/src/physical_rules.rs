@@ -8,12 +8,12 @@ mod written_order;
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::config::ConfigOptions;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
+use quire_walk::Walk;
 
 use crate::barrier::{self, RaiseBarriers, RemoveBarriers};
 use crate::decimals::DecimalArithmetic;

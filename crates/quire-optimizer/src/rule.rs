@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::OptimizerConfig;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::OptimizerOptions;
 
@@ -42,7 +43,7 @@ pub(crate) fn equality_groups<T: Clone + Ord>(equalities: &[(T, T)]) -> Vec<Vec<
 /// Whether some node of the plan, or of a sub-query in its expressions, passes the test.
 pub(crate) fn contains(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> bool {
     let mut found = false;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         found |= test(node);
         Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })
@@ -58,7 +59,7 @@ pub(crate) fn everywhere(
     change: &dyn Fn(&LogicalPlan) -> Result<Option<LogicalPlan>>,
 ) -> Result<Transformed<LogicalPlan>> {
     plan.transform_up(|node| {
-        node.map_uncorrelated_subqueries(|subquery| everywhere(subquery, change))?.transform_parent(|node| {
+        node.map_own_uncorrelated(|subquery| everywhere(subquery, change))?.transform_parent(|node| {
             Ok(match change(&node)? {
                 Some(changed) => Transformed::yes(changed),
                 None => Transformed::no(node),

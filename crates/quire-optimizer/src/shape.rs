@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema, NullEquality};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Projection, SubqueryAlias};
+use quire_walk::Walk;
 
 /// Which input of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

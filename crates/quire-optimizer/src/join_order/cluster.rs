@@ -4,10 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, JoinType, NullEquality};
 use datafusion::logical_expr::utils::{can_hash, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, Operator};
+use quire_walk::Walk;
 
 /// Leaves, by their bits. Semi joins' bits come after those of the leaves.
 pub(super) type Mask = u64;
@@ -334,7 +335,7 @@ impl Collector {
     }
 
     fn replace(&self, expr: &Expr, by: &HashMap<Column, ColumnId>) -> Option<Expr> {
-        let replaced = expr.clone().transform(|e| match e {
+        let replaced = expr.clone().transform_up(|e| match e {
             Expr::Column(column) => match by.get(&column) {
                 Some(id) => Ok(Transformed::yes(Expr::Column(self.leaves[id.leaf].columns[id.field].clone()))),
                 None => Ok(Transformed::no(Expr::Column(column))),

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::{Distribution, LexRequirement, Partitioning};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -17,6 +17,7 @@ use datafusion::physical_optimizer::sanity_checker::check_plan_sanity;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use quire_walk::Walk;
 
 /// The rule, in the place of `SanityCheckPlan`.
 #[derive(Debug)]

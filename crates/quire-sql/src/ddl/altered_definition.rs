@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident, VisitorMut};
-use quire_syntax::VisitMut;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::ddl::composite_types::check_column_type;

@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
-use quire_syntax::{VisitMut, visit_expressions_mut};
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, ConstraintKind, Generated, SqlType, TableDef, TriggerChange, TriggerDef, TypeId, ViewDef, ViewRead,
 };
+use quire_walk::{VisitMut, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::ddl::altered_definition::Alteration;

@@ -2,8 +2,8 @@
 
 use arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments};
-use quire_syntax::visit_expressions;
 use quire_types::{Catalog, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::builtin::{BTREE_GIN, BTREE_GIST};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{
     self, ColumnOption, CreateTable, Expr, GeneratedAs, GeneratedExpressionMode, IndexColumn, NullsDistinctOption, TableConstraint,
 };
-use quire_syntax::visit_expressions_mut;
 use quire_types::{
     ColumnDef, ColumnId, CommentTarget, ConstraintDef, ConstraintKind, Deferrable, Generated, IndexForm, ReferentialAction, SchemaId,
     SequenceDef, SqlType, TableDef, TableId,
 };
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;

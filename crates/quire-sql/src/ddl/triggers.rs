@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Truncate};
-use quire_syntax::visit_expressions;
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
 };
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;

@@ -9,8 +9,8 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, SelectItem, Statement};
 use futures::{StreamExt, stream};
-use quire_syntax::visit_expressions;
 use quire_types::{ArgumentDef, ArgumentMode, Catalog, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionDef, FunctionKind, SqlType, TypeId};
+use quire_walk::visit_expressions;
 
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, ParamValue, WireType};

@@ -15,6 +15,7 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{ConflictTarget, Ident, Merge, MergeClause, ObjectName, OnConflict, Statement, With};
 use quire_types::{TableDef, TableId};
+use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -181,7 +182,7 @@ impl StatementContext {
         let state = self.context.state();
         let plan = state.optimizer().optimize(planned.plan, &state, |_, _| {}).map_err(datafusion_error)?;
         let mut found = BTreeSet::new();
-        let walked = plan.apply_with_subqueries(|node| {
+        let walked = plan.apply_throughout(|node| {
             if let LogicalPlan::TableScan(scan) = node
                 && let Some(source) = scan.source.downcast_ref::<DefaultTableSource>()
                 && let Some(table) = source.table_provider.downcast_ref::<QuireTable>()

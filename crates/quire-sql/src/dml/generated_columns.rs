@@ -111,8 +111,8 @@ impl StatementContext {
 /// Whether an expression has the same value whenever it is computed. A function that is stable is so for the session's time zone's sake, if it
 /// is given something at all.
 fn is_immutable(expr: &datafusion::logical_expr::Expr, zoned: bool) -> bool {
-    use datafusion::common::tree_node::TreeNode;
     use datafusion::logical_expr::{Expr, Volatility};
+    use quire_walk::Walk;
     let changing = expr.exists(|e| match e {
         Expr::ScalarFunction(call) => Ok(match call.func.signature().volatility {
             Volatility::Immutable => false,

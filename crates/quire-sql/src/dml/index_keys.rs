@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, TableWithJoins};
-use quire_syntax::visit_expressions_mut;
 use quire_types::{IndexForm, IndexKey, KeyPart, TableDef};
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::pg_catalog::indexes::shown_keys;

@@ -21,8 +21,8 @@ use futures::stream;
 use quire_client::View;
 use quire_functions::functions::{canonical_array, cast_scalar, is_exact};
 use quire_scan::row_id_field;
-use quire_syntax::visit_expressions;
 use quire_types::{Catalog, ColumnDef, ConstraintDef, ConstraintKind, Deferrable, Generated, Isolation, SqlType, TableDef};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

@@ -8,8 +8,8 @@ use arrow::array::{ArrayRef, Int64Array};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem};
-use quire_syntax::visit_expressions_mut;
 use quire_types::{SqlType, TableDef};
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::syntax::ast::has_subquery;

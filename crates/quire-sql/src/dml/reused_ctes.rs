@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{Cte, Expr, Ident, ObjectName, Query, Statement, With};
 use quire_optimizer::is_varying;
-use quire_syntax::{Visit, visit_expressions, visit_relations};
 use quire_types::Catalog;
+use quire_walk::{Visit, visit_expressions, visit_relations};
 
 use crate::SqlError;
 use crate::planner::query;

@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::ast::{
     SelectItem, SetExpr, Value,
 };
 use quire_functions::functions::{PART, ROW, present};
-use quire_syntax::visit_expressions;
 use quire_types::{SqlType, TableDef};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::dml::column_defaults::fill_default;

@@ -14,8 +14,8 @@ use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, ObjectName, UnaryOperator};
-use quire_syntax::visit_expressions_mut;
 use quire_types::{Catalog, ColumnId, FunctionBody, FunctionDef, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

@@ -16,8 +16,8 @@ use datafusion::sql::sqlparser::ast::{
     With,
 };
 use futures::{Stream, StreamExt, stream};
-use quire_syntax::visit_expressions_mut;
 use quire_types::{PolicyCommand, ROW_ID_FIELD, TableDef};
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

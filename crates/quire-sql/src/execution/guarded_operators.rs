@@ -18,7 +18,7 @@ use std::time::Duration;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DataFusionError, Result, Statistics};
 use datafusion::config::ConfigOptions;
 use datafusion::execution::TaskContext;
@@ -38,6 +38,7 @@ use datafusion::physical_plan::{
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use quire_kit::{cancel, clock};
+use quire_walk::Walk;
 
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
 const PAUSE_AFTER: Duration = Duration::from_millis(10);

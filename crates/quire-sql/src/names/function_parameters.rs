@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, FromTable, Ident, Query, Select, Statement, TableFactor, TableObject, TableWithJoins, Value, VisitorMut,
 };
-use quire_syntax::VisitMut;
 use quire_types::FunctionDef;
+use quire_walk::VisitMut;
 
 use crate::names::resolver::Resolver;
 use crate::syntax::column_names::derived_names;

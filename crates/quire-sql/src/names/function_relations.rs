@@ -7,8 +7,8 @@ use datafusion::sql::sqlparser::ast::{
     TableWithJoins, Value,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
-use quire_syntax::visit_expressions;
 use quire_types::{Catalog, FunctionDef, FunctionType, SqlType, TypeId};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::names::function_calls::{lasting_name, meant_with, put_in_place};

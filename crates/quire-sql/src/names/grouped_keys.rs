@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Join, JoinOperator, Query, Select, SetExpr, Statement, TableFactor, TableWithJoins, VisitorMut,
 };
-use quire_syntax::{VisitMut, visit_expressions};
+use quire_walk::{VisitMut, visit_expressions};
 
 use crate::names::resolver::Resolver;
 use crate::names::whole_rows::{gather, name_of};
@@ -59,7 +59,7 @@ fn loses_keys(select: &Select) -> bool {
     matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if !keys.is_empty()) && select.from.iter().any(loses)
 }
 
-fn columns_named(within: &impl quire_syntax::Visit) -> HashSet<Vec<String>> {
+fn columns_named(within: &impl quire_walk::Visit) -> HashSet<Vec<String>> {
     let mut named = HashSet::new();
     let _: ControlFlow<()> = visit_expressions(within, |expr| {
         named.extend(Some(parts(expr)).filter(|parts| !parts.is_empty()));

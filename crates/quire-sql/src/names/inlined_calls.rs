@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident, Query, Select, SelectItem,
     SetExpr, Statement, Value, VisitorMut,
 };
-use quire_syntax::{VisitMut, visit_expressions};
 use quire_types::{ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType};
+use quire_walk::{VisitMut, visit_expressions};
 
 use crate::names::functions::{is_polymorphic, takes};
 use crate::names::resolver::Resolver;
@@ -169,7 +169,7 @@ impl Calls<'_> {
             return None;
         }
         let mut failed = false;
-        let _: ControlFlow<()> = quire_syntax::visit_expressions_mut(&mut expr, |expr| {
+        let _: ControlFlow<()> = quire_walk::visit_expressions_mut(&mut expr, |expr| {
             if let Expr::Function(function) = expr {
                 failed |= function_calls::resolve(function, &resolver).is_err();
             }

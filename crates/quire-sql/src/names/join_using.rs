@@ -14,8 +14,8 @@ use datafusion::sql::sqlparser::ast::{
     ObjectName, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor, TableWithJoins,
     VisitorMut,
 };
-use quire_syntax::VisitMut;
 use quire_types::{SqlType, TypeId};
+use quire_walk::VisitMut;
 
 use crate::names::resolver::Resolver;
 use crate::names::rows_in_changes::returned;

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, Merge, MergeAction, MergeClause, MergeClauseKind, MergeInsertKind, Query, Select, Statement, VisitorMut,
 };
-use quire_syntax::VisitMut;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::names::join_using::Written;

@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, AssignmentTarget, ColumnDef, ColumnOption, Expr, ObjectName, ObjectNamePart, SetExpr,
     Statement, TableFactor, Value,
 };
-use quire_syntax::{VisitMut, visit_expressions_mut};
 use quire_types::SqlType;
+use quire_walk::{VisitMut, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::names::columns::{inserted_relation, named_columns};

@@ -13,7 +13,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::tokenizer::{Location, Span};
 use quire_plpgsql::{Conflict, Reference, Scope};
-use quire_syntax::VisitMut;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::names::join_using::Written;

@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::ast::{
     Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableConstraint, TableFactor, TableObject, Update,
     Visitor,
 };
-use quire_syntax::Visit;
 use quire_types::{Catalog, ColumnId, ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId, ViewDef};
+use quire_walk::Visit;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_ALIAS;

@@ -11,8 +11,8 @@ use datafusion::sql::sqlparser::ast::{
     TableFactor, TableObject, VisitorMut, With,
 };
 use quire_functions::is_reserved;
-use quire_syntax::VisitMut;
 use quire_types::Catalog;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     FromTable, Ident, Insert, MergeAction, MergeClause, MergeInsertKind, ObjectName, OnConflictAction, OnInsert, SelectItem, Statement,
     TableObject, TableWithJoins, UpdateTableFromKind,
 };
-use quire_syntax::VisitMut;
+use quire_walk::VisitMut;
 
 use crate::names::merge_clauses::is_matched;
 use crate::names::resolver::Resolver;

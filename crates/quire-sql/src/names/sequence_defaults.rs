@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Value};
-use quire_syntax::visit_expressions_mut;
 use quire_types::{Catalog, SequenceDef, TableId};
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::names::resolver::Resolver;

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, VisitorMut,
 };
-use quire_syntax::VisitMut;
+use quire_walk::VisitMut;
 
 use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, GroupByExpr, Ident, ObjectName, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor, Visitor,
 };
-use quire_syntax::Visit;
 use quire_types::{
     Catalog, ColumnDef, ColumnId, FunctionKind, PolicyCommand, RightsTarget, RoleId, TableDef, TableId, TriggerTiming, ViewCheck, ViewDef,
     ViewRead,
 };
+use quire_walk::Visit;
 
 use crate::SqlError;
 use crate::names::materialized_views::{query_of, relation_of};

@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
     VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use quire_syntax::{VisitMut, visit_relations, visit_relations_mut};
 use quire_types::{Catalog, ConstraintKind, TableDef, ViewDef, ViewRead};
+use quire_walk::{VisitMut, visit_relations, visit_relations_mut};
 
 use crate::names::planner_schema::PlannerSchema;
 use crate::syntax::dialect::PgDialect;

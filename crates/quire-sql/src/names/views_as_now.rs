@@ -9,8 +9,8 @@ use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, GroupByExpr, Ident, JoinConstraint, ObjectName, Query, Select, SelectItem, SetExpr, Statement, TableAlias,
     TableAliasColumnDef, TableFactor, Visitor, VisitorMut,
 };
-use quire_syntax::{Visit, VisitMut, visit_expressions_mut, visit_relations};
 use quire_types::{Catalog, ColumnDef, TableDef, ViewDef, ViewRead};
+use quire_walk::{Visit, VisitMut, visit_expressions_mut, visit_relations};
 
 use crate::SqlError;
 use crate::names::join_using::{Written, result_names};

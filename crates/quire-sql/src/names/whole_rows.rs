@@ -13,8 +13,8 @@ use datafusion::sql::sqlparser::ast::{
     VisitorMut, WildcardAdditionalOptions,
 };
 use quire_functions::functions::TYPED_ROW;
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;

@@ -6,13 +6,14 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::expr::Sort as SortKey;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, SubqueryAlias};
 use quire_optimizer::contains_node;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::pg_operators::IN_ORDER;
 
@@ -26,7 +27,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     })? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(takes_any_order) => in_order(aggregate),
         other => Ok(Transformed::no(other)),
     })?;

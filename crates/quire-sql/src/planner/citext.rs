@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DataFusionError, Result};
 use datafusion::functions::string;
 use datafusion::logical_expr::expr::{Like, ScalarFunction};
@@ -15,6 +15,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{self, CAST, citext_extreme, citext_key, over_frames};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::comparison_keys::by_key;
 use crate::planner::node_expressions::{self, rewritten};
@@ -67,7 +68,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         return Ok(plan);
     }
     let mut is_other = false;
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         let node = rewritten(node, |expr, _| changed(expr, &schema))?;
         // What is above hears that `max` gives a citext.

@@ -16,7 +16,7 @@ use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident, Join, JoinConstraint, Query, Select, SelectItem, SetExpr,
     Statement, TableFactor, TableWithJoins, Visitor,
 };
-use quire_syntax::Visit;
+use quire_walk::Visit;
 
 use crate::syntax::ast::constraint;
 use crate::table::provider::QuireTable;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{Field, Fields};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::functions_aggregate::min_max::min_udaf;
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable,
 use quire_functions::functions::{as_document, cast_scalar, cast_udf, compared_key, sql_error};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::citext::cast_type;
@@ -36,7 +37,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, has_compared)? {
         return Ok(plan);
     }
-    plan.transform_up_with_subqueries(|node| compared(node)?.transform_data(keyed)).map(|changed| changed.data)
+    plan.transform_up_throughout(|node| compared(node)?.transform_data(keyed)).map(|changed| changed.data)
 }
 
 /// Whether a node has values of such a type, or might compare some.
@@ -108,7 +109,7 @@ fn compared(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         other => merge_schema(&other.inputs()),
     };
     let names = NamePreserver::new(&node);
-    node.map_expressions(|expr| {
+    node.map_own_expressions(|expr| {
         let name = names.save(&expr);
         let changed = expr.transform_up(|expr| by_key(expr, &schema))?;
         Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })

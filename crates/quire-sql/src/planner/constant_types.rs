@@ -4,7 +4,7 @@
 //! The optimizer makes literals of what is constant, when all around it has been planned for another type. So it is settled here, before.
 
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::merge_schema;
@@ -13,6 +13,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use quire_functions::functions::CAST;
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
@@ -60,7 +61,7 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_expression(&plan, |expr| computed_operand(expr).is_some())? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         rewritten(node, |expr, _| Ok(as_computed(expr, &schema)))
     })?;

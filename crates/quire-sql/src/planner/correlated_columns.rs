@@ -6,13 +6,14 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
@@ -25,7 +26,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         return Ok(plan);
     }
     let mut number = 0;
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         // LATERAL
         LogicalPlan::Subquery(subquery) => Ok(with_names(subquery, &mut number)?.update_data(LogicalPlan::Subquery)),
         node => rewritten(node, |expr, _| {

@@ -12,7 +12,7 @@ use arrow::compute::kernels::numeric::{add, sub};
 use arrow::compute::kernels::zip::zip;
 use arrow::compute::nullif;
 use arrow::datatypes::{DataType, Date32Type, Field, FieldRef, TimeUnit, TimestampMicrosecondType};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -23,6 +23,7 @@ use datafusion::logical_expr::{
 use quire_functions::functions::sql_error;
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::time_zone_casts::{DAY_MICROS, casted};
@@ -32,13 +33,13 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_expression(&plan, |expr| to_wall_clock(expr).is_some() || is_sum(expr))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let schema = match &node {
             LogicalPlan::TableScan(scan) => DFSchema::try_from_qualified_schema(scan.table_name.clone(), &scan.source.schema())?,
             other => merge_schema(&other.inputs()),
         };
         let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
+        node.map_own_expressions(|expr| {
             let name = names.save(&expr);
             let changed = changed(expr, &schema)?;
             Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })

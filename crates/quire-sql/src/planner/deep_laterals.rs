@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Subquery, SubqueryAlias};
 use quire_optimizer::contains_node;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::expr_has_subquery;
 use crate::planner::per_row_subqueries::{State, lateral_on_condition, lateral_subquery, outer_references};
@@ -16,7 +17,7 @@ pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Join(join) if !read_of_left(join)?.is_empty())))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let LogicalPlan::Join(join) = &node else { return Ok(Transformed::no(node)) };
         let outer_ref_columns = read_of_left(join)?;
         let right = match join.right.as_ref() {

@@ -11,12 +11,13 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::logical_plan::{Projection, SubqueryAlias};
 use datafusion::logical_expr::{BinaryExpr, Case, Cast, Expr, LogicalPlan, Operator};
 use quire_functions::functions::{exact, operators};
+use quire_walk::Walk;
 
 use crate::planner::exact_operands::operator;
 use crate::planner::operands::operand_field;

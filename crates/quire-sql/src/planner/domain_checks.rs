@@ -20,6 +20,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_functions::functions::{CAST, DOMAIN, InTypes, SET_ATTRIBUTE, home_of, sql_error};
 use quire_functions::values::{self, Shape};
 use quire_types::{AttributeDef, SqlType, TypeDef, TypeId, UserTypes};
+use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -155,7 +156,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPl
         return Ok(plan);
     };
     let makes_rows = types.0.values().any(|ty| ty.attributes().iter().any(|attribute| attribute.domain.is_some()));
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         rewritten(node, |expr, inputs| {
             let made = || row_made(&expr, inputs, &types).map(|id| (&expr, id));
             let Some((value, id)) = domain_in(&expr).or_else(|| if makes_rows { made() } else { None }) else {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use arrow::compute::SortOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, ScalarFunction, Sort as SortKey, WindowFunction};
@@ -15,6 +15,7 @@ use quire_functions::functions::{
     self, CAST, InTypes, cast_scalar, enum_choice, enum_distinct, enum_extreme, enum_place, enum_value, over_frames, sql_error,
 };
 use quire_types::{SqlType, UserTypes};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::base::result::WireType;
 use crate::planner::column_origins::wire_type_of;
@@ -30,7 +31,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPl
     let home = functions::home_of(state.config_options());
     // What is above a column that is found to be an enum must hear of it.
     let mut is_other = false;
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         let node = match node {
             LogicalPlan::Sort(mut sort) => {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Fields};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::min;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, ScalarFunction};
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
 };
 use quire_functions::functions::{CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twins, shows_digits};
 use quire_optimizer::{contains_node, varies};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::sort_keys::SortKey;
 
@@ -38,7 +39,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(has_floats(node.schema().fields()) || filters_floats(node) || computes_floats(node)?))? {
         return Ok(plan);
     }
-    plan.transform_up_with_subqueries(|node| compared(node)?.transform_data(keyed)).map(|changed| changed.data)
+    plan.transform_up_throughout(|node| compared(node)?.transform_data(keyed)).map(|changed| changed.data)
 }
 
 /// Likewise the comparisons of an expression by itself, over these columns.
@@ -58,7 +59,7 @@ fn computes_floats(node: &LogicalPlan) -> Result<bool> {
         _ => vec![],
     };
     let mut found = vec![];
-    node.apply_expressions(|expr| {
+    node.apply_own_expressions(|expr| {
         expr.apply(|expr| {
             found.extend(compared(expr).into_iter().filter(is_computed));
             Ok(TreeNodeRecursion::Continue)
@@ -112,7 +113,7 @@ fn compared(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let inputs: Vec<Arc<LogicalPlan>> = node.inputs().into_iter().cloned().map(Arc::new).collect();
     let stored = Stored { inputs, is_scan: matches!(node, LogicalPlan::TableScan(_)) };
     let names = NamePreserver::new(&node);
-    node.map_expressions(|expr| {
+    node.map_own_expressions(|expr| {
         let name = names.save(&expr);
         let changed = expr.transform_up(|expr| with_one_value(expr, &schema, &stored))?;
         Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })

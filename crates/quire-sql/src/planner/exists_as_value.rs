@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchemaRef, Result, ScalarValue, Spans};
 use datafusion::error::DataFusionError;
 use datafusion::functions_aggregate::count::count_udaf;
@@ -13,6 +13,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery, SetC
 use datafusion::logical_expr::logical_plan::{Distinct, FetchType, SkipType, Subquery};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, binary_expr, lit, when};
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
@@ -24,7 +25,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !has_any(&plan)? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         // In a filter the planner has joins for them.
         if matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_)) {
             return Ok(Transformed::no(node));
@@ -71,14 +72,14 @@ fn can_be_counted(subquery: &Subquery) -> Result<bool> {
     let plan = subquery.subquery.as_ref();
     let depends = !plan.all_out_ref_exprs().is_empty();
     let mut counts = true;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         let gathers = match node {
             LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
             LogicalPlan::Window(_) => true,
             _ => false,
         };
         counts &= !(depends && gathers);
-        node.apply_expressions(|expr| {
+        node.apply_own_expressions(|expr| {
             counts &= !expr.is_volatile();
             Ok(TreeNodeRecursion::Continue)
         })?;

@@ -8,8 +8,8 @@ use arrow::array::AsArray;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
-use quire_syntax::visit_expressions;
 use quire_types::SqlType;
+use quire_walk::visit_expressions;
 
 use crate::postgres::{fixed_rows, relations};
 use crate::syntax::identifiers::fold;

@@ -10,6 +10,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::InSubquery;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::rewritten;
 
@@ -20,7 +21,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Filter(_)) && has_expression(node, is_nameless)?))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         if !matches!(node, LogicalPlan::Filter(_)) {
             return Ok(Transformed::no(node));
         }

@@ -9,6 +9,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use quire_types::{IndexForm, KeyPart, TableDef};
+use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::planner::row_expressions::over_table;
@@ -53,7 +54,7 @@ fn form_parts(state: &SessionState, table: &TableDef, index: &IndexForm) -> Resu
 /// Makes the forms by which scans of a plan can look for rows. Without one a scan looks at all rows, so a failure costs no more than that: whoever
 /// writes to the table is told of it.
 pub(crate) fn make_searched(state: &SessionState, plan: &LogicalPlan) -> Result<()> {
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Some(source) = scan.source.downcast_ref::<DefaultTableSource>()
             && let Some(table) = source.table_provider.downcast_ref::<QuireTable>()

@@ -5,19 +5,20 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::{InList, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, cast};
 use quire_functions::functions::{CAST, COMPARED_PART, EXACT_PART, FLOAT_PART, part_by};
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
 /// The plan with such functions. Its types are resolved.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut is_found = false;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    plan.apply_throughout(|node| {
+        node.apply_own_expressions(|expr| {
             is_found |= expr.exists(|expr| Ok(is_part(expr)))?;
             Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })
@@ -25,7 +26,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !is_found {
         return Ok(plan);
     }
-    plan.transform_up_with_subqueries(|node| rewritten(node, |expr, _| Ok(planned(expr)))).map(|changed| changed.data)
+    plan.transform_up_throughout(|node| rewritten(node, |expr, _| Ok(planned(expr)))).map(|changed| changed.data)
 }
 
 /// Whether an expression is such a part.

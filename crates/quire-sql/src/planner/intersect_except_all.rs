@@ -10,6 +10,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{Expr, ExprFunctionExt, Join, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::contains_node;
+use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::is_set_operation;
 
@@ -21,7 +22,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Join(join) if counts(join))))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Join(join) if counts(&join) => counted(join).map(Transformed::yes),
         other => Ok(Transformed::no(other)),
     })?;

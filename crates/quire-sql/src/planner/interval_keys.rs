@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, NullTreatment};
@@ -15,6 +15,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, binary_expr, when};
 use quire_functions::functions::interval_length;
 use quire_optimizer::{contains_node, varies};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 use crate::planner::sort_keys::SortKey;
@@ -36,7 +37,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(may_have_one(node)))? {
         return Ok(plan);
     }
-    plan.transform_up_with_subqueries(|node| {
+    plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         rewritten(node, |expr, _| looked_up(expr, &schema))?.transform_data(keyed)
     })

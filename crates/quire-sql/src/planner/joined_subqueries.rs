@@ -8,7 +8,6 @@ use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, Result, Spans};
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
@@ -16,6 +15,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
 use quire_optimizer::contains_expression;
+use quire_walk::Walk;
 
 use crate::execution::task_context::task_context;
 use crate::planner::node_expressions::subquery_of;

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, Result, Spans};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery, Union, lit};
+use quire_walk::Walk;
 
 use crate::planner::per_row_subqueries::{State, lateral, outer_references};
 

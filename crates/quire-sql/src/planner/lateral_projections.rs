@@ -1,9 +1,10 @@
 //! `FROM t, unnest(t.a)`: a lateral subquery that reads nothing but the row beside it is computed as columns of that row, not run once per
 //! row.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use quire_walk::Walk;
 
 use crate::planner::node_expressions::expr_has_subquery;
 

@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
     ExceptSelectItem, Expr, GroupByExpr, Ident, Join, JoinOperator, LockClause, LockType, Query, Select, SelectItem,
     SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor, TableWithJoins, Visitor, VisitorMut, WildcardAdditionalOptions,
 };
-use quire_syntax::{Visit, VisitMut};
 use quire_types::TableDef;
+use quire_walk::{Visit, VisitMut};
 
 use crate::SqlError;
 use crate::names::planner_schema::PlannerSchema;

@@ -2,11 +2,12 @@
 //! each row of a batch.
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quire_functions::functions::{is_long, shared_constant};
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 /// The optimized plan with calls for them, which give columns that have such a text once.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -18,12 +19,12 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         Expr::Literal(value, _) if is_long(&value) => Ok(Transformed::new(shared_constant(value), true, TreeNodeRecursion::Jump)),
         other => Ok(Transformed::no(other)),
     };
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         if !matches!(node, LogicalPlan::Projection(_)) {
             return Ok(Transformed::no(node));
         }
         let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
+        node.map_own_expressions(|expr| {
             let name = names.save(&expr);
             Ok(expr.transform_down(shared)?.update_data(|expr| name.restore(expr)))
         })

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, has_expression, once};
+use quire_walk::{PlanWalk, Walk};
 
 /// The plan with no call within a call.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -16,7 +17,7 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     }
     let mut count = 0;
     // From above: what has been put below may have such calls itself.
-    let changed = plan.transform_down_with_subqueries(|node| match has_nested(&node)? {
+    let changed = plan.transform_down_throughout(|node| match has_nested(&node)? {
         true => with_inner_below(node, &mut count).map(Transformed::yes),
         false => Ok(Transformed::no(node)),
     })?;

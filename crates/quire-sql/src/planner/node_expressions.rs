@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchemaRef, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr::{Exists, InList, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Join, LogicalPlan, Operator, Subquery};
+use quire_walk::{PlanWalk, Walk};
 
 /// A node with its expressions changed and its columns' names kept.
 pub(crate) fn rewritten(
@@ -15,7 +16,7 @@ pub(crate) fn rewritten(
 ) -> Result<Transformed<LogicalPlan>> {
     let inputs: Vec<DFSchemaRef> = node.inputs().iter().map(|input| input.schema().clone()).collect();
     let names = NamePreserver::new(&node);
-    let changed = node.map_expressions(|expr| {
+    let changed = node.map_own_expressions(|expr| {
         let name = names.save(&expr);
         let changed = expr.transform_up(|expr| change(expr, &inputs))?;
         Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })

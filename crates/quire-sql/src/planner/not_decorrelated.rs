@@ -10,7 +10,7 @@
 //! Such a subquery runs once per outer row ([`crate::planner::per_row_subqueries`]): slower, but right. An EXISTS that is always true
 //! becomes a constant.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, JoinType, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Subquery};
@@ -18,6 +18,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
 use quire_functions::functions::sql_error;
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
@@ -30,7 +31,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
     if !has_any(&plan)? {
         return Ok(Transformed::no(plan));
     }
-    plan.transform_up_with_subqueries(|node| {
+    plan.transform_up_throughout(|node| {
         if let LogicalPlan::Join(join) = &node
             && is_lateral_misread(join)
         {

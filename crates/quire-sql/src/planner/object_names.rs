@@ -9,6 +9,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quire_functions::functions::{CAST, cast_udf};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::{FIELD_SQL_TYPE, Reg, SqlType};
+use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
@@ -42,7 +43,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     }
     // What is above a column that is found to be one must hear of it.
     let mut is_other = false;
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         let node = rewritten(node, |expr, _| Ok(with_notes(expr, &schema)))?;
         is_other |= node.transformed;

@@ -3,7 +3,7 @@
 //! Its values are kept without them. So what it is compared with loses its own, unless that is a `text`, and patterns get to see them again.
 //! `=` with a constant is in `pg_operators`.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::string;
 use datafusion::logical_expr::utils::merge_schema;
@@ -11,6 +11,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
 use quire_functions::functions::with_blanks;
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::citext::cast_type;
 use crate::planner::node_expressions::{compared, rewritten};
@@ -29,7 +30,7 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, has_one)? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         rewritten(node, |expr, _| Ok(changed(expr, &schema)))
     })?;

@@ -4,12 +4,13 @@
 use std::collections::HashMap;
 
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::queries_of;
 use crate::planner::operands::operand_field;
@@ -19,7 +20,7 @@ use crate::postgres::signatures;
 /// By their names. Of several places the first that says something counts: `id = $1 OR $1 IS NULL`.
 pub(crate) fn of(plan: &LogicalPlan) -> Result<HashMap<String, FieldRef>> {
     let (mut inferred, mut among) = (HashMap::new(), HashMap::new());
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         for (name, field) in of_queries(&queries_of(node)) {
             among.entry(name).or_insert(field);
         }
@@ -28,7 +29,7 @@ pub(crate) fn of(plan: &LogicalPlan) -> Result<HashMap<String, FieldRef>> {
             Expr::Placeholder(_) | Expr::Literal(ScalarValue::Utf8(_), None) => None,
             value => operand_field(value, &schema).ok().filter(|field| !field.data_type().is_null()),
         };
-        node.apply_expressions(|expr| {
+        node.apply_own_expressions(|expr| {
             expr.apply(|expr| {
                 if let Expr::Placeholder(Placeholder { id, field: Some(field) }) = expr
                     && !field.data_type().is_null()

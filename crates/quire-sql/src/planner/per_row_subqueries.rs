@@ -21,7 +21,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::cast::as_int32_array;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, JoinType, Result, ScalarValue, TableReference, UnnestOptions};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
@@ -44,6 +44,7 @@ use quire_functions::functions::{as_compared, sql_error};
 use quire_kit::cancel;
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::execution::task_context::task_context;
@@ -205,7 +206,7 @@ fn is_read_past(plan: &LogicalPlan) -> bool {
 fn has_subquery(plan: &LogicalPlan, test: &dyn Fn(&Subquery) -> bool) -> bool {
     let mut found = false;
     let looked = plan.apply(|node| {
-        node.apply_expressions(|expr| {
+        node.apply_own_expressions(|expr| {
             found |= expr_has_subquery(expr, test);
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })
@@ -274,7 +275,7 @@ fn has_no_join(error: &DataFusionError) -> bool {
 
 fn reads_catalog(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         if let LogicalPlan::TableScan(scan) = node
             && scan.table_name.schema().is_some_and(|s| s == "pg_catalog" || s == "information_schema")
         {
@@ -289,7 +290,7 @@ fn reads_catalog(plan: &LogicalPlan) -> Result<bool> {
 /// Whether there are relations in a plan, and all of them are the system's.
 pub(crate) fn reads_only_catalogs(plan: &LogicalPlan) -> Result<bool> {
     let (mut catalogs, mut others) = (false, false);
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         // What has no schema is a recursive query, as it reads itself.
         if let LogicalPlan::TableScan(scan) = node
             && let Some(schema) = scan.table_name.schema()
@@ -493,7 +494,7 @@ fn holds(schemas: &[DFSchemaRef], column: &Column) -> bool {
 pub(super) fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Column)>> {
     let mut found: Vec<(FieldRef, Column)> = vec![];
     let inputs: Vec<DFSchemaRef> = plan.inputs().iter().map(|input| input.schema().clone()).collect();
-    plan.apply_expressions(|expr| {
+    plan.apply_own_expressions(|expr| {
         expr.apply(|expr| {
             found.extend(match expr {
                 Expr::OuterReferenceColumn(field, column) => vec![(field.clone(), column.clone())],

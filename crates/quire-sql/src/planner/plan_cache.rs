@@ -20,7 +20,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
@@ -31,6 +31,7 @@ use quire_functions::functions::CAST;
 use quire_kit::{cancel, threads};
 use quire_optimizer::Estimator;
 use quire_types::{TableId, UserTypes};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -134,7 +135,7 @@ impl Entry {
     fn bytes(&self) -> usize {
         let Entry::Kept(kept) = self else { return COLUMN_BYTES };
         let (mut operators, mut columns) = kept.operators.as_ref().map_or((0, 0), Operators::size);
-        let counted = kept.plan.plan.apply_with_subqueries(|node| {
+        let counted = kept.plan.plan.apply_throughout(|node| {
             operators += 1;
             columns += node.schema().fields().len();
             Ok(TreeNodeRecursion::Continue)
@@ -314,7 +315,7 @@ fn is_about(now: u64, then: u64) -> bool {
 fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
     let estimator = Estimator::new(Arc::new(Manifests));
     let mut scans = vec![];
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Some(table) = table_of(scan)
         {
@@ -331,13 +332,13 @@ fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
 /// what it can.
 fn lasts(plan: &LogicalPlan) -> Result<bool> {
     let mut lasts = true;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         lasts &= match node {
             LogicalPlan::TableScan(scan) => table_of(scan).is_some_and(QuireTable::has_columns_only),
             LogicalPlan::Extension(_) => false,
             _ => true,
         };
-        node.apply_expressions(|expr| {
+        node.apply_own_expressions(|expr| {
             lasts &= !expr.exists(|expr| Ok(volatility(expr) != Volatility::Immutable))?;
             Ok(TreeNodeRecursion::Continue)
         })?;

@@ -8,7 +8,7 @@ use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Field, Fields, Schema, TimestampMicrosecondType};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{FunctionRegistry, SessionState};
@@ -24,6 +24,7 @@ use quire_functions::functions::{InTypes, exact_array, missing};
 use quire_kit::clock;
 use quire_kit::threads::{self, Apart};
 use quire_types::{Catalog, FIELD_SQL_TYPE, SqlType, row_types_named_in};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -233,9 +234,9 @@ async fn with_arguments(state: &mut SessionState, statement: Statement, mut erro
     // What stands in a condition is planned without being asked for its type.
     let planned = Box::pin(with_named_columns(state, statement)).await;
     let typed = planned.and_then(|plan| {
-        plan.apply_with_subqueries(|node| {
+        plan.apply_throughout(|node| {
             let schema = merge_schema(&node.inputs());
-            node.apply_expressions(|expr| {
+            node.apply_own_expressions(|expr| {
                 expr.apply(|expr| match expr {
                     Expr::ScalarFunction(call) if call.func.name() == name => expr.get_type(&schema).map(|_| TreeNodeRecursion::Continue),
                     _ => Ok(TreeNodeRecursion::Continue),

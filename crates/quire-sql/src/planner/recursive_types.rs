@@ -11,12 +11,13 @@ use datafusion::logical_expr::logical_plan::RecursiveQuery;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use quire_functions::functions::{TERM, sql_error};
 use quire_types::SqlType;
+use quire_walk::PlanWalk;
 
 use crate::SqlError;
 
 /// 42804 for a term whose values the first one's types have no room for.
 pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         if let LogicalPlan::RecursiveQuery(query) = node
             && let LogicalPlan::Projection(term) = query.recursive_term.as_ref()
         {

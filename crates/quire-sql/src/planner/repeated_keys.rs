@@ -5,17 +5,18 @@
 use std::collections::HashSet;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 /// The plan with each key of its groups, aggregates and windows once. Its columns stay as they are.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, has_any)? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|mut node| {
+    let changed = plan.transform_up_throughout(|mut node| {
         if !has_any(&node)? {
             return Ok(Transformed::no(node));
         }
@@ -23,7 +24,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
             once(&mut aggregate.group_expr, |key| key);
         }
         let names = NamePreserver::new(&node);
-        let changed = node.map_expressions(|expr| {
+        let changed = node.map_own_expressions(|expr| {
             let name = names.save(&expr);
             let changed = expr.transform_up(|expr| Ok(without_repeated(expr)))?;
             Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, BooleanArray};
 use arrow::datatypes::DataType;
 use arrow::row::{RowConverter, Rows, SortField};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::utils::{conjunction, merge_schema};
@@ -21,6 +21,7 @@ use datafusion::logical_expr::{
 use parking_lot::Mutex;
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 /// Fewer rows are compared one by one: scans look up keys that they name.
 const ROWS_MIN: usize = 17;
@@ -33,10 +34,10 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Filter(_)) && has_expression(node, has_list)?))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Filter(_) => {
             let schema = merge_schema(&node.inputs());
-            node.map_expressions(|expr| expr.transform_down(|expr| looked_up(expr, &schema)))
+            node.map_own_expressions(|expr| expr.transform_down(|expr| looked_up(expr, &schema)))
         }
         other => Ok(Transformed::no(other)),
     })?;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DataFusionError, Result, TableReference};
 use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
@@ -20,6 +20,7 @@ use quire_functions::functions::sql_error;
 use quire_types::{
     Catalog, FIRST_ROLE, Need, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, Rights, RightsTarget, RoleId, TableDef, TableId,
 };
+use quire_walk::Walk;
 
 use crate::SqlError;
 use crate::base::builtin::{DATABASE, TEMP_SCHEMA};

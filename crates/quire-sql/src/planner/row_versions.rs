@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Select, SelectItem, Statement, TableFactor, Visitor, VisitorMut};
-use quire_syntax::{Visit, VisitMut, visit_expressions};
 use quire_types::Catalog;
+use quire_walk::{Visit, VisitMut, visit_expressions};
 
 use crate::planner::system_columns::{ROW_PLACE, called};
 use crate::syntax::ast::call;

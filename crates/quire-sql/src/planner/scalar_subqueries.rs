@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -14,6 +14,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Log
 use quire_functions::functions::{as_document, first_row, only_value};
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
@@ -25,7 +26,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !has_any(&plan)? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         rewritten(node, |expr, _| match expr {
             Expr::ScalarSubquery(subquery) if is_to_be_cut(&subquery) || document(&subquery).is_some() => {
                 let ty = document(&subquery);

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Union, cast};
 use quire_functions::functions::is_exact;
 use quire_optimizer::contains_node;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::{is_set_operation, queries_of};
 use crate::planner::pg_operators::digits_of_each;
@@ -93,7 +94,7 @@ fn named_alike(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(has_other(node)))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let LogicalPlan::Union(mut union) = node else { return Ok(Transformed::no(node)) };
         for input in union.inputs.iter_mut().filter(|input| differs(input, &union.schema)) {
             let columns = input.schema().columns().into_iter().zip(union.schema.fields());

@@ -1,10 +1,11 @@
 //! Sort keys for types whose values are not ordered as Arrow orders them: sorts and windows compare a key that is computed from the value.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
+use quire_walk::{PlanWalk, Walk};
 
 /// Which values have such a key, and what it is.
 pub(crate) struct SortKey {
@@ -28,7 +29,7 @@ impl SortKey {
         let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
         let schema = window.input.schema().clone();
         let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
+        node.map_own_expressions(|expr| {
             let name = names.save(&expr);
             let changed = expr.transform_up(|expr| Ok(self.window(expr, &schema)))?;
             Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })

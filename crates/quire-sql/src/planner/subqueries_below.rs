@@ -6,13 +6,14 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, DistinctOn, Window};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
 use quire_optimizer::contains_node;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::joins_by_row;
 use crate::planner::node_expressions::subquery_of;
@@ -26,7 +27,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(is_to_move(node)))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         node if !is_to_move(&node) => Ok(Transformed::no(node)),
         LogicalPlan::Sort(sort) => by_columns(sort).map(Transformed::yes),
         LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join, state).map(Transformed::yes),

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     ExceptSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias,
     TableFactor, TableWithJoins, VisitorMut,
 };
-use quire_syntax::{VisitMut, visit_expressions};
+use quire_walk::{VisitMut, visit_expressions};
 
 use crate::names::planner_schema::PlannerSchema;
 use crate::syntax::identifiers::{fold, split};

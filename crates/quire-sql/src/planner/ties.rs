@@ -10,6 +10,7 @@ use datafusion::functions_window::expr_fn::{rank, row_number};
 use datafusion::logical_expr::{Expr, ExprFunctionExt, Limit, LogicalPlan, LogicalPlanBuilder, Sort, cast, lit};
 use quire_functions::functions::{TERM, sql_error};
 use quire_optimizer::contains_node;
+use quire_walk::PlanWalk;
 
 use crate::SqlError;
 
@@ -18,7 +19,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Limit(limit) if count(limit).is_some())))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match &node {
+    let changed = plan.transform_up_throughout(|node| match &node {
         LogicalPlan::Limit(limit) => match count(limit) {
             Some(count) => {
                 let skipped = limit.skip.as_deref().map_or_else(|| lit(0i64), |skip| cast(skip.clone(), DataType::Int64));

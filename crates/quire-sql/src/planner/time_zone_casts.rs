@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
@@ -26,6 +26,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use quire_functions::functions;
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 pub(super) const DAY_MICROS: i64 = 86_400_000_000;
 
@@ -35,7 +36,7 @@ pub(crate) fn apply(plan: LogicalPlan, config: &ConfigOptions) -> Result<Logical
         return Ok(plan);
     }
     let is_utc = config.execution.time_zone.as_deref().is_none_or(|zone| zone == "UTC");
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let changed = crate::planner::node_expressions::rewritten(node, |expr, inputs| match is_to_time(&expr) {
             true => in_zone(expr, &columns_of(inputs)?),
             false => Ok(Transformed::no(expr)),

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::expr::{InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::expr_rewriter::coerce_plan_expr_for_schema;
@@ -19,6 +19,7 @@ use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
 use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, Union, Values, cast};
 use quire_functions::functions::is_exact;
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::exact_operands;
 use crate::planner::node_expressions::rewritten;
@@ -32,7 +33,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         return Ok(plan);
     }
     let mut has_new_columns = false;
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         // What is above a UNION has columns of its old types, and expressions that were planned for these.
         let is_above = has_new_columns && node.inputs().len() == 1;
         let node = if has_new_columns && !is_above { node.recompute_schema()? } else { node };

@@ -11,6 +11,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, Union, l
 use quire_functions::functions::{cast_scalar, cast_udf, document_among};
 use quire_optimizer::contains_node;
 use quire_types::SqlType;
+use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::queries_of;
 use crate::planner::operands::{is_of_session, roomy};
@@ -21,7 +22,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(!types(node).is_empty()))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         let types = types(&node);
         match node {
             LogicalPlan::Union(union) => {

@@ -4,8 +4,9 @@
 //! it, so the inner sort would be work for nothing.
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
+use quire_walk::Walk;
 
 /// The plan without such sorts.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {

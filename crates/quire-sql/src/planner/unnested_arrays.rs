@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{ColumnUnnestList, Expr, LogicalPlan, Projection, ScalarUDF, Unnest};
 use quire_functions::functions::{self, ELEMENTS, as_document};
 use quire_optimizer::contains_node;
 use quire_types::{SqlType, is_range};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::operands::operand_field;
 use crate::syntax::set_returning::LIST;
@@ -19,7 +20,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_found = contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Unnest(_))))?;
     let elements = functions::operators().into_iter().find(|function| is_found && function.name() == ELEMENTS);
     let Some(elements) = elements else { return Ok(plan) };
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Unnest(unnest) => of_elements(unnest, &elements),
         other => Ok(Transformed::no(other)),
     })?;

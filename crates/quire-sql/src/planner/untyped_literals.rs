@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
@@ -13,6 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, li
 use quire_functions::functions::{cast_scalar, cast_udf};
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 use crate::planner::operands::{is_of_session, operand_field, roomy};
@@ -26,7 +27,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_expression(&plan, |expr| sought(expr).is_some() || groups(expr).iter().any(|group| has_untyped(group)))? {
         return Ok(plan);
     }
-    plan.transform_up_with_subqueries(|node| {
+    plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         rewritten(node, |expr, _| typed(expr, &schema))
     })

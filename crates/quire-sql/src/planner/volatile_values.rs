@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result, TableReference};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -19,6 +19,7 @@ use datafusion::logical_expr::logical_plan::{Sort, SubqueryAlias, Window};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection};
 use parking_lot::Mutex;
 use quire_optimizer::{contains_expression, contains_node, copy_of, is_once, once, varies};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
@@ -42,7 +43,7 @@ pub(crate) fn subqueries_apart(plan: LogicalPlan) -> Result<LogicalPlan> {
         return Ok(plan);
     }
     let mut count = 0;
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         rewritten(node, |expr, _| match &expr {
             Expr::ScalarSubquery(subquery) if is_varying(&expr) => {
                 count += 1;
@@ -107,7 +108,7 @@ fn held_as_it_is(plan: LogicalPlan, is_read: bool) -> Result<Transformed<Logical
         LogicalPlan::Subquery(subquery) => subquery.outer_ref_columns.is_empty(),
         _ => true,
     };
-    let plan = plan.map_subqueries(|query| held(query, false))?;
+    let plan = plan.map_own_subqueries(|query| held(query, false))?;
     let plan = plan.transform_sibling(|plan| plan.map_children(|input| held(input, reads)))?;
     let plan = plan.transform_data(with_own_columns)?;
     plan.transform_data(|plan| {

@@ -5,13 +5,14 @@
 //! an item is more than an expression over a row of that input, or where anything fails, the query is planned as a whole.
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::parser::Statement as PlannerStatement;
 use datafusion::sql::sqlparser::ast::{
     ExprWithAlias, GroupByExpr, Join, JoinConstraint, Query, Select, SelectItem, SetExpr, Statement, TableWithJoins,
 };
+use quire_walk::Walk;
 
 use crate::syntax::ast::constraint;
 use crate::syntax::identifiers::fold;

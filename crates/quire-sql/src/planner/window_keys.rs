@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 };
 use quire_functions::functions::sql_error;
 use quire_optimizer::{contains_node, has_expression};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
@@ -31,12 +32,12 @@ pub(crate) fn apply(plan: LogicalPlan, zone: Option<&str>) -> Result<LogicalPlan
     let mut plan = without_constants(plan)?;
     // One that the tz database does not have is an offset, whose days are all alike.
     if let Some(zone) = zone.filter(|zone| *zone != "UTC" && zone.parse::<chrono_tz::Tz>().is_ok()) {
-        plan = plan.transform_up_with_subqueries(|node| rewritten(node, |expr, inputs| in_zone(expr, inputs, zone)))?.data;
+        plan = plan.transform_up_throughout(|node| rewritten(node, |expr, inputs| in_zone(expr, inputs, zone)))?.data;
     }
     if !contains_node(&plan, has_computed_key)? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Window(window) if has_computed_key(&LogicalPlan::Window(window.clone()))? => by_columns(window).map(Transformed::yes),
         other => Ok(Transformed::no(other)),
     })?;
@@ -53,7 +54,7 @@ pub(super) fn by_peers(plan: LogicalPlan) -> Result<LogicalPlan> {
             || ty.is_string()
             || matches!(ty, DataType::Null | DataType::Boolean | DataType::List(_) | DataType::Date32 | DataType::Timestamp(..))
     };
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Window(_) => rewritten(node, |expr, inputs| {
             let Expr::WindowFunction(mut window) = expr else { return Ok(Transformed::no(expr)) };
             let is_other = window.params.order_by.first().is_some_and(|key| key.expr.get_type(&inputs[0]).is_ok_and(|ty| !has_ranges(&ty)));
@@ -126,7 +127,7 @@ fn without_constants(plan: LogicalPlan) -> Result<LogicalPlan> {
         expr.exists(|expr| Ok(matches!(expr, Expr::WindowFunction(window) if window.params.partition_by.iter().any(is_literal))))
     };
     let mut is_found = false;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         if let LogicalPlan::Window(window) = node {
             for expr in &window.window_expr {
                 is_found |= has_constant(expr)?;
@@ -137,12 +138,12 @@ fn without_constants(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !is_found {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| {
+    let changed = plan.transform_up_throughout(|node| {
         if !matches!(node, LogicalPlan::Window(_)) {
             return Ok(Transformed::no(node));
         }
         let names = NamePreserver::new_for_projection();
-        node.map_expressions(|expr| {
+        node.map_own_expressions(|expr| {
             let name = names.save(&expr);
             let changed = expr.transform_up(|expr| match expr {
                 Expr::WindowFunction(mut window) if window.params.partition_by.iter().any(is_literal) => {

@@ -10,6 +10,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::Window;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, WindowFrameUnits};
 use quire_optimizer::contains_node;
+use quire_walk::PlanWalk;
 
 use crate::planner::aggregates_in_order::sorted;
 use crate::planner::pg_operators::IN_ORDER;
@@ -23,7 +24,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(goes_by_place))))? {
         return Ok(plan);
     }
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Window(window) if window.window_expr.iter().any(goes_by_place) => in_order(window),
         other => Ok(Transformed::no(other)),
     })?;

@@ -13,8 +13,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use futures::StreamExt;
 use quire_client::AdvisoryLock;
-use quire_syntax::{visit_expressions, visit_expressions_mut};
 use quire_types::SqlType;
+use quire_walk::{visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Function, JoinConstraint, JoinOperator, Select, Statement, TableWithJoins, UnaryOperator, Visitor,
 };
-use quire_syntax::Visit;
 use quire_types::SqlType;
+use quire_walk::Visit;
 
 use crate::base::result::WireType;
 use crate::syntax::bound_parameters::parameter_number;

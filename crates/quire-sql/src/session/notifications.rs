@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Statement};
 use futures::{StreamExt, TryStreamExt};
-use quire_syntax::visit_expressions;
 use quire_types::{Lsn, Notification};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::errors::client_error;

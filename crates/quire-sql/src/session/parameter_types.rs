@@ -7,8 +7,8 @@ use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, LimitClause, Query, SetExpr,
     Statement, Value, Values, Visitor, WindowFrameBound, WindowFrameUnits, WindowType, With,
 };
-use quire_syntax::{Visit, visit_expressions, visit_expressions_mut};
 use quire_types::{ArgumentMode, Catalog, SqlType};
+use quire_walk::{Visit, visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::base::result::WireType;

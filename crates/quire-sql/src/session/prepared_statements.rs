@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, CastKind, DataType, Expr, Ident, Statement, Value};
 use datafusion::sql::sqlparser::parser::Parser;
-use quire_syntax::{visit_expressions, visit_expressions_mut};
 use quire_types::SqlType;
+use quire_walk::{visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::base::result::{ParamValue, WireType};

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, Expr, Subscript, Value};
 use quire_functions::functions::{ITEMS, SLICES, SUBSCRIPTS};
-use quire_syntax::{VisitMut, visit_expressions, visit_expressions_mut};
+use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::syntax::ast::{call, number};
 use crate::syntax::function_forms;

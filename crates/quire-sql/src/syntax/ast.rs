@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     ObjectName, ObjectNamePart, UnaryOperator, Value,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use quire_syntax::visit_expressions;
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::syntax::dialect::PgDialect;

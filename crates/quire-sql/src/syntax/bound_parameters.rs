@@ -10,8 +10,8 @@ use datafusion::sql::sqlparser::ast::{
     self, Delete, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Insert, SelectItem, Statement, Update, Value,
     WindowFrameBound, WindowType,
 };
-use quire_syntax::{VisitMut, visit_expressions_mut};
 use quire_types::SqlType;
+use quire_walk::{VisitMut, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::base::result::{ParamValue, WireType};

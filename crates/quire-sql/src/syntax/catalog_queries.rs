@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion_pg_catalog::sql::rules::{
     ResolveUnqualifiedIdentifier, RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule,
 };
-use quire_syntax::{Visit, VisitMut};
+use quire_walk::{Visit, VisitMut};
 
 use crate::postgres::relations;
 use crate::syntax::ast::{call, number};

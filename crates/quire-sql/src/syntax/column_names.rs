@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use quire_functions::functions::{AS_JSON, AS_JSONB};
-use quire_syntax::visit_expressions;
+use quire_walk::visit_expressions;
 
 use crate::syntax::identifiers::fold;
 

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByExpr, OrderByKind, Query, Select, SelectItem, SetExpr};
-use quire_syntax::{Visit, visit_expressions};
+use quire_walk::{Visit, visit_expressions};
 
 use crate::SqlError;
 use crate::syntax::ambiguous_names::is_same;

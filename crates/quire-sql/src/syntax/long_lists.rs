@@ -13,8 +13,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use quire_functions::functions::GIVEN_ROWS;
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::type_names::sql_type;

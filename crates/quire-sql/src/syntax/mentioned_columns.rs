@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr};
-use quire_syntax::visit_expressions;
 use quire_types::{ColumnId, TableDef};
+use quire_walk::visit_expressions;
 
 use crate::syntax::column_names::is_column;
 use crate::syntax::expressions::parse_sql_expression;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, NamedWindowDefinition, NamedWindowExpr, Query, Select, SetExpr, VisitorMut, WindowSpec, WindowType,
 };
-use quire_syntax::VisitMut;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::syntax::identifiers::fold;

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Distinct, Expr, Function, Ident, OrderByKind, Query, Select, SelectItem, SetExpr, Value};
-use quire_syntax::visit_expressions;
+use quire_walk::visit_expressions;
 
 use crate::syntax::column_names::{is_column, item_name, marked, parts};
 use crate::syntax::identifiers::fold;

@@ -11,8 +11,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::syntax::ast::call;

@@ -7,8 +7,8 @@ use datafusion::sql::sqlparser::ast::{
     ValueWithSpan,
 };
 use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, is_own_pattern, like_pattern, similar_pattern};
-use quire_syntax::visit_expressions;
 use quire_types::SqlType;
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::syntax::ast::call;

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Ident, OrderBy, OrderByKind, Query, Select, SetExpr, TableAlias, TableFactor, TableWithJoins, Visitor,
 };
-use quire_syntax::{Visit, visit_expressions};
+use quire_walk::{Visit, visit_expressions};
 
 use crate::syntax::expressions::{case, null, taken};
 use crate::syntax::function_forms::all_of;

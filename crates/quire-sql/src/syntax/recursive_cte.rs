@@ -10,8 +10,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Expr, Function, Ident, Query, Select, SelectItem, SetExpr, SetOperator, Value, With};
 use quire_functions::functions::TERM;
-use quire_syntax::visit_expressions;
 use quire_types::SqlType;
+use quire_walk::visit_expressions;
 
 use crate::syntax::ast::call;
 use crate::syntax::casts::{type_number, typed_cast};

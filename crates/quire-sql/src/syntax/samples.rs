@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Ident, TableFactor, TableSample, TableSampleKind, TableSampleMethod, Value, VisitorMut,
 };
 use quire_functions::functions::IN_SAMPLE;
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::syntax::ast::{call, number};

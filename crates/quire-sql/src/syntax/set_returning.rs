@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::ast::{
     Query, Select, SelectItem, Spanned, TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins, Value, VisitorMut,
 };
 use quire_functions::functions::{AS_JSON, AS_JSONB, GIVEN_ROWS, PART_TEXT};
-use quire_syntax::{VisitMut, visit_expressions, visit_expressions_mut};
 use quire_types::SqlType;
+use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::syntax::casts::{cast, cast_to, integer, type_number};

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, Function, GroupByExpr, NamedWindowDefinition, NamedWindowExpr, Query, Select, SelectItem, SetExpr, VisitorMut,
 };
 use quire_functions::functions;
-use quire_syntax::{VisitMut, visit_expressions};
+use quire_walk::{VisitMut, visit_expressions};
 
 use crate::syntax::expressions::{both, case, is_not_null, nested, quoted, taken, text_literal};
 use crate::syntax::grouping::meant;

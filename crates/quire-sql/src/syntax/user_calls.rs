@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, ObjectName, ObjectNamePart,
 };
-use quire_syntax::{VisitMut, visit_expressions, visit_expressions_mut};
 use quire_types::FunctionId;
+use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 

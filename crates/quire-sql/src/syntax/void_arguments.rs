@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Statement, TableFactor, TableFunctionArgs, VisitorMut,
 };
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::base::result::WireType;
 use crate::syntax::bound_parameters::parameter_number;

@@ -10,7 +10,7 @@ use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ColumnStatistics, DataFusionError, Result, Statistics};
 use datafusion::config::ConfigOptions;
 use datafusion::execution::TaskContext;
@@ -31,6 +31,7 @@ use quire_functions::functions::members_contained;
 use quire_optimizer::{is_recursion, is_shared};
 use quire_scan::{ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, indexes_for};
 use quire_types::{RowId, TableId, TableView};
+use quire_walk::Walk;
 
 use crate::execution::guarded_operators::Pauses;
 use crate::table::join_keys::JoinKey;

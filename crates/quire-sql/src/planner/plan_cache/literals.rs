@@ -13,8 +13,8 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, ExactNumberInfo, Expr, JoinConstraint, Select, Statement, TimezoneInfo, TypedString, UnaryOperator, Value,
     ValueWithSpan, VisitorMut,
 };
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::planner::pg_operators::constant_sum;
 use crate::syntax::ast::constraint_mut;

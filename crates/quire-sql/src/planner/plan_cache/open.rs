@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::slice;
 
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ExprSchema, Result, ScalarValue, plan_err};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::expr::Placeholder;
@@ -23,6 +23,7 @@ use datafusion::sql::sqlparser::ast::{Statement, Value};
 use quire_functions::functions::cast_scalar;
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::equal_floats::is_float_zero;
 use crate::planner::plan_cache::literals;
@@ -90,7 +91,7 @@ pub(super) fn opened(
     let given = Given { literals: &asked.literals, home: &home };
     let plan = with_literals_open(stand_in, others, given).ok()??;
     let own = |placeholder: &Placeholder| read_literal(placeholder, given);
-    if plan.clone().transform_up_with_subqueries(|node| with_values(node, &own)).ok()?.data != *resolved {
+    if plan.clone().transform_up_throughout(|node| with_values(node, &own)).ok()?.data != *resolved {
         return None;
     }
     let state = context.state();
@@ -101,7 +102,7 @@ pub(super) fn opened(
     let plan = state.optimizer().optimize(plan, &state, |_, _| {}).ok()?;
     let open = OpenPlan { plan, constants, items };
     let values = open.values(given.literals, &state)?;
-    let is_alike = open.plan.clone().transform_up_with_subqueries(|node| filled(node, &values)).ok()?.data == *optimized;
+    let is_alike = open.plan.clone().transform_up_throughout(|node| filled(node, &values)).ok()?.data == *optimized;
     is_alike.then_some(open)
 }
 
@@ -172,7 +173,7 @@ pub(super) fn for_each_expr(plan: &LogicalPlan, mut see: impl FnMut(&Expr)) -> R
         see(expr);
         Ok(TreeNodeRecursion::Continue)
     };
-    plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(&mut see)))?;
+    plan.apply_throughout(|node| node.apply_own_expressions(|expr| expr.apply(&mut see)))?;
     Ok(())
 }
 
@@ -182,7 +183,7 @@ pub(super) fn filled(node: LogicalPlan, values: &[Expr]) -> Result<Transformed<L
 }
 
 fn with_values(node: LogicalPlan, value: &impl Fn(&Placeholder) -> Option<Expr>) -> Result<Transformed<LogicalPlan>> {
-    node.map_expressions(|expr| with_values_in(expr, value))
+    node.map_own_expressions(|expr| with_values_in(expr, value))
 }
 
 fn with_values_in(expr: Expr, value: &impl Fn(&Placeholder) -> Option<Expr>) -> Result<Transformed<Expr>> {
@@ -229,7 +230,7 @@ fn with_literals_open(plan: LogicalPlan, others: &[Value], given: Given<'_>) -> 
         found[number] = true;
         open_constant(format!("${number}"), &own).map(Transformed::yes)
     };
-    let plan = plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(&mut open)))?;
+    let plan = plan.transform_up_throughout(|node| node.map_own_expressions(|expr| expr.transform_up(&mut open)))?;
     Ok(found.iter().all(|found| *found).then_some(plan.data))
 }
 
@@ -242,9 +243,9 @@ struct Constants<'a> {
 
 impl Constants<'_> {
     fn in_plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let plan = plan.transform_up_with_subqueries(|node| {
+        let plan = plan.transform_up_throughout(|node| {
             let schema = merge_schema(&node.inputs());
-            node.map_expressions(|expr| expr.transform_down(|expr| self.in_expr(expr, &schema)))
+            node.map_own_expressions(|expr| expr.transform_down(|expr| self.in_expr(expr, &schema)))
         })?;
         Ok(plan.data)
     }

@@ -16,7 +16,7 @@ use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::Result;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::expressions::{
@@ -41,6 +41,7 @@ use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 use quire_optimizer::{is_less_known, rules_of_run};
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::plan_cache::open::{self, OpenPlan};
 use crate::planner::plan_cache::operators::copies::Copies;
@@ -281,7 +282,7 @@ fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result
         usize::from(plan.is::<ScanExec>()) + plan.children().into_iter().map(scans).sum::<usize>()
     }
     let mut wanted = 0;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         wanted += usize::from(matches!(node, LogicalPlan::TableScan(_)));
         Ok(TreeNodeRecursion::Continue)
     })?;

@@ -7,6 +7,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{DefaultTableSource, provider_as_source};
 use datafusion::logical_expr::logical_plan::TableScan;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use quire_walk::PlanWalk;
 
 use crate::planner::plan_cache::open;
 use crate::table::provider::QuireTable;
@@ -21,7 +22,7 @@ pub(super) fn with_tables(
     values: &[Expr],
     mut other: impl FnMut(&QuireTable) -> Option<Arc<QuireTable>>,
 ) -> Result<LogicalPlan> {
-    let changed = plan.clone().transform_up_with_subqueries(|node| {
+    let changed = plan.clone().transform_up_throughout(|node| {
         let node = if values.is_empty() { Transformed::no(node) } else { open::filled(node, values)? };
         node.transform_data(|node| {
             let LogicalPlan::TableScan(mut scan) = node else { return Ok(Transformed::no(node)) };

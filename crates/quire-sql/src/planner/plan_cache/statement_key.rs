@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, Statement, Value};
-use quire_syntax::{visit_expressions, visit_relations};
 use quire_types::{Catalog, SchemaDef, TableDef};
+use quire_walk::{visit_expressions, visit_relations};
 
 use crate::base::settings::Planning;
 use crate::planner::plan_cache::literals;

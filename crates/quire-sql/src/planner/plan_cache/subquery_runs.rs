@@ -7,6 +7,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
+use quire_walk::PlanWalk;
 
 use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;
@@ -55,7 +56,7 @@ fn literals(values: &[ScalarValue]) -> Vec<Expr> {
 /// The tables that a plan reads; `None` if it reads anything else, or has to say what it reads.
 fn tables(plan: &LogicalPlan) -> Result<Option<Vec<Arc<QuireTable>>>> {
     let mut tables = Some(vec![]);
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             let known = table_of(scan).filter(|table| table.has_columns_only() && table.reads.is_none());
             tables = tables.take().zip(known).map(|(mut tables, table)| {

@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_functions::functions::TYPED_ROW;
 use quire_plpgsql::{Datum, Row, Value};
-use quire_syntax::VisitMut;
 use quire_types::SqlType;
+use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::base::result::WireType;

@@ -11,8 +11,8 @@ use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Ident, Select, SelectItem, SetExpr, Statement};
 use quire_plpgsql::{Datum, Value};
-use quire_syntax::visit_expressions;
 use quire_types::SqlType;
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

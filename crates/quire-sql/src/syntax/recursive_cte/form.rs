@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     SetOperator, SetQuantifier, Spanned, TableFactor, TableWithJoins, Visitor, With,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
-use quire_syntax::Visit;
+use quire_walk::Visit;
 
 use crate::SqlError;
 use crate::syntax::ast::constraint;

@@ -1,9 +1,7 @@
-//! Walks through sqlparser's syntax trees.
+//! Walks through sqlparser's syntax trees, which have two thousand kinds of nodes.
 //!
-//! sqlparser's own `Visit` and `VisitMut` are generic over the visitor: each visitor makes the compiler write the walk through all two
-//! thousand kinds of nodes anew, in the crate that has the visitor. The traits here have the same names and are used in the same way, with the
-//! same `Visitor` and `VisitorMut`; behind them is one walk for reading and one for changing, compiled once, here, which reach the visitor through a trait object.
-#![forbid(unsafe_code)]
+//! The traits here have the names of sqlparser's and are used in the same way, with the same `Visitor` and `VisitorMut`; behind them is one
+//! walk for reading and one for changing.
 
 use std::ops::ControlFlow;
 
