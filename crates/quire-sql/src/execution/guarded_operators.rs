@@ -1,17 +1,15 @@
 //! Wrappers that add cancellation and memory accounting to DataFusion's operators that lack them.
 //!
 //! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
-//! function keeps its rows and reserves nothing for them: they are counted as they go in and come out, and are refused when the node has no more
-//! memory. In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
+//! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
 
 mod condition;
 mod once;
+mod window_rows;
 
 use std::any::Any;
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -22,7 +20,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DataFusionError, Result, Statistics};
 use datafusion::config::ConfigOptions;
 use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
@@ -31,22 +29,17 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
 };
 use futures::{StreamExt, stream};
-use parking_lot::Mutex;
 use quire_kit::{cancel, clock};
 use quire_walk::Walk;
 
+use window_rows::{Account, Accounts, CountedExec, Keeps};
+
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
 const PAUSE_AFTER: Duration = Duration::from_millis(10);
-/// A window function has its rows twice while it works on them, and what it finds for them: in pieces, and in one.
-const COPIES: usize = 2;
-/// What it finds for a row is mostly a number.
-const FOUND_BYTES: usize = 8;
-
 /// For a stream that would otherwise give one batch after the other for ever.
 #[derive(Default)]
 pub(crate) struct Pauses {
@@ -124,63 +117,6 @@ impl PhysicalOptimizerRule for Attend {
 
     fn schema_check(&self) -> bool {
         true
-    }
-}
-
-/// For how long a window function keeps a row.
-#[derive(Clone, Copy, Debug)]
-enum Keeps {
-    /// Until it has given all.
-    All,
-    /// Until it has given the row.
-    Some,
-}
-
-impl Keeps {
-    fn of(node: &dyn ExecutionPlan) -> Option<Keeps> {
-        if node.is::<WindowAggExec>() {
-            Some(Keeps::All)
-        } else if node.is::<BoundedWindowAggExec>() {
-            Some(Keeps::Some)
-        } else {
-            None
-        }
-    }
-}
-
-/// What a window function holds, by partition.
-type Accounts = Arc<Mutex<HashMap<usize, Arc<Account>>>>;
-
-struct Account {
-    keeps: Keeps,
-    /// Columns that it adds.
-    found: usize,
-    reserved: MemoryReservation,
-    rows: AtomicUsize,
-    rows_given: AtomicUsize,
-    bytes: AtomicUsize,
-}
-
-impl Account {
-    fn taken(&self, batch: &RecordBatch) -> Result<()> {
-        self.rows.fetch_add(batch.num_rows(), Ordering::Relaxed);
-        let bytes: usize = batch.columns().iter().map(bytes_of).sum();
-        self.bytes.fetch_add(bytes + self.found * FOUND_BYTES * batch.num_rows(), Ordering::Relaxed);
-        self.reserved.try_resize(self.held())
-    }
-
-    fn given(&self, batch: &RecordBatch) {
-        self.rows_given.fetch_add(batch.num_rows(), Ordering::Relaxed);
-        self.reserved.resize(self.held().min(self.reserved.size()));
-    }
-
-    fn held(&self) -> usize {
-        let (rows, bytes) = (self.rows.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
-        let kept = match self.keeps {
-            Keeps::All => rows,
-            Keeps::Some => rows.saturating_sub(self.rows_given.load(Ordering::Relaxed)),
-        };
-        (COPIES as u128 * bytes as u128 * kept as u128 / rows.max(1) as u128) as usize
     }
 }
 
@@ -279,14 +215,9 @@ impl ExecutionPlan for AttendedExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some((keeps, accounts)) = &self.keeps else { return self.runs.execute(partition, context).map(with_pauses) };
-        let account = Arc::new(Account {
-            keeps: *keeps,
-            found: self.schema().fields().len().saturating_sub(self.children().iter().map(|input| input.schema().fields().len()).sum()),
-            reserved: MemoryConsumer::new(format!("{}[{partition}]", self.name())).register(context.memory_pool()),
-            rows: AtomicUsize::new(0),
-            rows_given: AtomicUsize::new(0),
-            bytes: AtomicUsize::new(0),
-        });
+        let found = self.schema().fields().len().saturating_sub(self.children().iter().map(|input| input.schema().fields().len()).sum());
+        let reserved = MemoryConsumer::new(format!("{}[{partition}]", self.name())).register(context.memory_pool());
+        let account = Arc::new(Account::new(*keeps, found, reserved));
         accounts.lock().insert(partition, account.clone());
         let rows = with_pauses(self.runs.execute(partition, context)?);
         let counted = rows.inspect(move |batch| batch.iter().for_each(|batch| account.given(batch)));
@@ -307,59 +238,6 @@ impl ExecutionPlan for AttendedExec {
 
     fn fetch(&self) -> Option<usize> {
         self.operator.fetch()
-    }
-}
-
-/// The rows that a window function takes, counted.
-struct CountedExec {
-    input: Arc<dyn ExecutionPlan>,
-    accounts: Accounts,
-}
-
-impl fmt::Debug for CountedExec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.input.fmt(f)
-    }
-}
-
-impl DisplayAs for CountedExec {
-    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.input.fmt_as(format, f)
-    }
-}
-
-impl ExecutionPlan for CountedExec {
-    fn name(&self) -> &str {
-        "CountedExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("counted rows of nothing".into()))?;
-        Ok(Arc::new(CountedExec { input, accounts: self.accounts.clone() }))
-    }
-
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let account = self.accounts.lock().get(&partition).cloned();
-        let rows = self.input.execute(partition, context)?.map(move |batch| {
-            let batch = batch?;
-            if let Some(account) = &account {
-                account.taken(&batch)?;
-            }
-            Ok(batch)
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 }
 

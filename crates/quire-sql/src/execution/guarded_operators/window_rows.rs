@@ -1,0 +1,157 @@
+//! The rows that a window function takes.
+//!
+//! It keeps them and reserves nothing for them: they are counted as they go in and come out, and are refused when the node has no more memory.
+//!
+//! With each batch, DataFusion 55.2 (`BoundedWindowAggExec`) copies the rows that wait for the end of their frame, and looks through all of them
+//! for it again. A million peers would take time with their square; so a batch has as many rows as wait.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+
+use super::bytes_of;
+
+/// A window function has its rows twice while it works on them, and what it finds for them: in pieces, and in one.
+const COPIES: usize = 2;
+/// What it finds for a row is mostly a number.
+const FOUND_BYTES: usize = 8;
+
+/// For how long a window function keeps a row.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Keeps {
+    /// Until it has given all.
+    All,
+    /// Until it has given the row.
+    Some,
+}
+
+impl Keeps {
+    pub(super) fn of(node: &dyn ExecutionPlan) -> Option<Keeps> {
+        if node.is::<WindowAggExec>() {
+            Some(Keeps::All)
+        } else if node.is::<BoundedWindowAggExec>() {
+            Some(Keeps::Some)
+        } else {
+            None
+        }
+    }
+}
+
+/// What a window function holds, by partition.
+pub(super) type Accounts = Arc<Mutex<HashMap<usize, Arc<Account>>>>;
+
+pub(super) struct Account {
+    keeps: Keeps,
+    /// Columns that it adds.
+    found: usize,
+    reserved: MemoryReservation,
+    rows: AtomicUsize,
+    rows_given: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+impl Account {
+    pub(super) fn new(keeps: Keeps, found: usize, reserved: MemoryReservation) -> Account {
+        Account { keeps, found, reserved, rows: AtomicUsize::new(0), rows_given: AtomicUsize::new(0), bytes: AtomicUsize::new(0) }
+    }
+
+    /// Rows that it has taken and could not give yet.
+    fn waiting(&self) -> usize {
+        self.rows.load(Ordering::Relaxed).saturating_sub(self.rows_given.load(Ordering::Relaxed))
+    }
+
+    fn taken(&self, batch: &RecordBatch) -> Result<()> {
+        self.rows.fetch_add(batch.num_rows(), Ordering::Relaxed);
+        let bytes: usize = batch.columns().iter().map(bytes_of).sum();
+        self.bytes.fetch_add(bytes + self.found * FOUND_BYTES * batch.num_rows(), Ordering::Relaxed);
+        self.reserved.try_resize(self.held())
+    }
+
+    pub(super) fn given(&self, batch: &RecordBatch) {
+        self.rows_given.fetch_add(batch.num_rows(), Ordering::Relaxed);
+        self.reserved.resize(self.held().min(self.reserved.size()));
+    }
+
+    fn held(&self) -> usize {
+        let (rows, bytes) = (self.rows.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
+        let kept = match self.keeps {
+            Keeps::All => rows,
+            Keeps::Some => self.waiting(),
+        };
+        (COPIES as u128 * bytes as u128 * kept as u128 / rows.max(1) as u128) as usize
+    }
+}
+
+/// The rows that a window function takes, counted.
+pub(super) struct CountedExec {
+    pub(super) input: Arc<dyn ExecutionPlan>,
+    pub(super) accounts: Accounts,
+}
+
+impl fmt::Debug for CountedExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.input.fmt(f)
+    }
+}
+
+impl DisplayAs for CountedExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.input.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for CountedExec {
+    fn name(&self) -> &str {
+        "CountedExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children.pop().ok_or_else(|| DataFusionError::Internal("counted rows of nothing".into()))?;
+        Ok(Arc::new(CountedExec { input, accounts: self.accounts.clone() }))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = self.input.execute(partition, context)?;
+        let Some(account) = self.accounts.lock().get(&partition).cloned() else { return Ok(rows) };
+        let batches = stream::try_unfold((rows.fuse(), account), |(mut rows, account)| async move {
+            let wanted = if matches!(account.keeps, Keeps::Some) { account.waiting() } else { 0 };
+            let (mut parts, mut count) = (vec![], 0);
+            while (parts.is_empty() || count < wanted)
+                && let Some(batch) = rows.try_next().await?
+            {
+                account.taken(&batch)?;
+                count += batch.num_rows();
+                parts.push(batch);
+            }
+            let batch = if parts.len() > 1 { Some(concat_batches(&parts[0].schema(), &parts)?) } else { parts.pop() };
+            Ok(batch.map(|batch| (batch, (rows, account))))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}
