@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, StringViewArray};
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, IntervalMonthDayNanoType};
 use datafusion::logical_expr::Expr;
 use quire_types::SqlType;
 
@@ -14,6 +14,7 @@ use super::jsonb::{jsonb_key, jsonb_keys};
 use super::records::row_key;
 use super::text_search::{tsquery_key, tsquery_keys, tsvector_key, tsvector_keys};
 use crate::json::with_fewest_digits;
+use crate::values::interval::justified;
 
 /// The keys of an expression's values, which are of a composite type or one that [has keys](SqlType::has_keys).
 pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
@@ -27,8 +28,11 @@ pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
     }
 }
 
-/// Those of a column. Keys of a composite type tell which values are equal, and only of [some types](is_spelled_once); not their order.
+/// Those of a column. Keys of intervals tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
+    if ty == SqlType::Interval {
+        return Arc::new(column.as_primitive::<IntervalMonthDayNanoType>().unary::<_, IntervalMonthDayNanoType>(justified));
+    }
     let column = column.as_string_view();
     match ty {
         SqlType::Citext => citext_keys(column),
@@ -42,13 +46,17 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
 
 /// The Arrow type of a type's keys.
 pub fn key_type(ty: SqlType) -> DataType {
-    if matches!(ty, SqlType::Citext | SqlType::Composite(_)) { DataType::Utf8View } else { DataType::BinaryView }
+    match ty {
+        SqlType::Citext | SqlType::Composite(_) => DataType::Utf8View,
+        SqlType::Interval => ty.arrow(),
+        _ => DataType::BinaryView,
+    }
 }
 
 /// A column with one of each set of equal values in the place of the others. Unlike keys, these are values of the type and can be shown.
 pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
-        SqlType::Citext | SqlType::Composite(_) => compared_keys(column, ty),
+        SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
         SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
         _ => canonical_array(column),
     }

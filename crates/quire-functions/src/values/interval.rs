@@ -27,6 +27,16 @@ pub(crate) fn comparison_key(value: IntervalMonthDayNano) -> i128 {
     (i128::from(value.months) * DAYS_PER_MONTH + i128::from(value.days)) * DAY + i128::from(value.nanoseconds / 1000)
 }
 
+/// Of the intervals that are equal to one, that with the most months, and then the most days.
+pub(crate) fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
+    let whole = |micros: i128, unit: i128| (micros / unit).clamp(i32::MIN.into(), i32::MAX.into());
+    let (micros, month) = (comparison_key(value), DAYS_PER_MONTH * DAY);
+    let months = whole(micros, month);
+    let days = whole(micros - months * month, DAY);
+    // What is left is less than a day, or than the time that the value has.
+    IntervalMonthDayNano::new(months as i32, days as i32, ((micros - months * month - days * DAY) * 1000) as i64)
+}
+
 /// The interval with each of its parts multiplied or divided: what is left of months becomes days, what is left of days becomes time, as in
 /// PostgreSQL's `interval_mul` and `interval_div`. `None` when out of range.
 pub(crate) fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {

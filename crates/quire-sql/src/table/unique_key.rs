@@ -53,7 +53,7 @@ impl UniqueKey {
     /// The key that some columns make.
     pub(crate) fn over(table: &TableDef, ordinal: u32, name: &str, columns: &[ColumnId]) -> Result<UniqueKey, SqlError> {
         let positions = columns.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
-        let has_keys = |ty: &SqlType| ty.has_keys() || matches!(ty, SqlType::Composite(_));
+        let has_keys = |ty: &SqlType| ty.has_keys() || matches!(ty, SqlType::Composite(_) | SqlType::Interval);
         let keyed: Vec<Option<SqlType>> = positions.iter().map(|&p| Some(table.columns[p].ty).filter(has_keys)).collect();
         let kept = |(&p, keyed): (&usize, &Option<SqlType>)| keyed.map_or_else(|| table.columns[p].ty.arrow(), key_type);
         let fields = positions.iter().zip(&keyed).map(kept).map(SortField::new).collect();
