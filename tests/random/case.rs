@@ -8,6 +8,7 @@ use crate::sending::Way;
 use crate::servers::{Outcome, Servers};
 use crate::statements::Statement;
 use crate::text::joined;
+use crate::unevaluated;
 
 /// Statements that are put to both servers one after the other, and how they are sent.
 #[derive(Clone, Debug)]
@@ -50,6 +51,9 @@ pub(crate) async fn judge(servers: &mut Servers, case: &Case) -> Result<Option<J
         }
     }
     let Some(found) = found else { return Ok(None) };
+    if unevaluated::explains(servers, case, &found).await? {
+        return Ok(None);
+    }
     let certain = found.difference.kind != Kind::WrongRows || is_certain(servers, case, &found).await;
     Ok(certain.then_some(found))
 }

@@ -78,7 +78,7 @@ pub(crate) fn difference(theirs: &Outcome, ours: &Outcome, reading: Reading) -> 
         (Outcome::Late | Outcome::Lost(_), _) => None,
         (_, Outcome::Lost(error)) => Some(Difference::new(Kind::Died, error)),
         // It has not even begun what we are still at.
-        (Outcome::Refused(theirs), Outcome::Late) if theirs.code == "0A000" => None,
+        (Outcome::Refused(theirs), Outcome::Late) if theirs.code == "0A000" || theirs.code.starts_with("42") => None,
         (_, Outcome::Late) => Some(Difference::new(Kind::Late, "")),
         (Outcome::Answer(_), Outcome::Refused(report)) => {
             let kind = match report.code.as_str() {
@@ -140,10 +140,6 @@ fn answers(theirs: &Answer, ours: &Answer, ordered: bool) -> Option<Difference> 
         their_row.iter().zip(our_row.iter()).zip(their_columns).all(|((theirs, ours), column)| same_value(theirs, ours, column))
     };
     if !their_rows.iter().zip(&our_rows).all(same) {
-        // `1 day` and `24:00:00` are equal, so either may come first.
-        if ordered && their_columns.iter().any(|column| column.oid == INTERVAL) && spelled_alike(theirs) == spelled_alike(ours) {
-            return answers(theirs, ours, false);
-        }
         return Some(Difference::new(Kind::WrongRows, ""));
     }
     if theirs.tag != ours.tag {
@@ -161,13 +157,9 @@ const FLOATS: [u32; 2] = [700, 701];
 const NUMERIC: u32 = 1700;
 const INTERVAL: u32 = 1186;
 
-/// The rows with one spelling for the intervals of the tables that are equal.
-fn spelled_alike(answer: &Answer) -> Vec<Vec<Option<&str>>> {
-    answer
-        .rows
-        .iter()
-        .map(|row| row.iter().map(|value| value.as_deref().map(|value| if value == "24:00:00" { "1 day" } else { value })).collect())
-        .collect()
+/// `1 day` and `24:00:00` are equal: either may stand for a group, be the least, or come first.
+fn one_spelling<'a>(value: &'a str, column: &Column) -> &'a str {
+    if column.oid == INTERVAL && value == "24:00:00" { "1 day" } else { value }
 }
 
 /// Values that [`same_value`] takes for equal come together.
@@ -175,7 +167,7 @@ fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
     let value = value.as_ref()?;
     Some(match value.parse::<f64>() {
         Ok(number) if FLOATS.contains(&column.oid) || column.oid == NUMERIC => format!("{:.6e}", number + 0.0),
-        _ => value.clone(),
+        _ => one_spelling(value, column).into(),
     })
 }
 
@@ -183,7 +175,7 @@ fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
 /// the order in which they are added.
 fn same_value(theirs: &Option<String>, ours: &Option<String>, column: &Column) -> bool {
     let (Some(theirs), Some(ours)) = (theirs, ours) else { return theirs == ours };
-    if theirs == ours {
+    if one_spelling(theirs, column) == one_spelling(ours, column) {
         return true;
     }
     if column.oid == NUMERIC {

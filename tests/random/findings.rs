@@ -52,7 +52,9 @@ impl Findings {
             judgement = again;
         }
         let difference = judgement.difference.clone();
-        if !self.gaps_too && known::gap(&format!("{}: {}", difference.kind.label(), difference.cause)).is_some() {
+        let (gaps_too, how) = (self.gaps_too, format!("{}: {}", difference.kind.label(), difference.cause));
+        let is_known = |sql: &str| !gaps_too && known::gap(&format!("{how} {sql}")).is_some();
+        if is_known("") {
             return Ok(());
         }
         let known_cause = (difference.kind, difference.cause.clone());
@@ -67,6 +69,10 @@ impl Findings {
             _ => reduce(servers, tables, &case, judgement).await?,
         };
         servers.load(tables).await?;
+        // Only now does the statement say what it is about.
+        if is_known(&small.sql()) {
+            return Ok(());
+        }
         let cause = if difference.kind == Kind::WrongRows { shape(&small.sql()) } else { difference.cause };
         let count = self.found.entry((difference.kind, cause)).or_default();
         *count += 1;

@@ -162,7 +162,7 @@ const TEXT: Forms = &[
     "substr({text}, {int})",
     "substring({text} FROM {int} FOR {few})",
     "left({text}, {int})",
-    "right({text}, {int})",
+    "right({text}, nullif({int}, -2147483648))",
     "trim({text})",
     "ltrim({text}, 'a')",
     "replace({text}, {text}, {text})",

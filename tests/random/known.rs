@@ -27,7 +27,9 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
         })
     }),
     ("parameters are their values when a statement is planned: equal ones are one key of GROUP BY", |difference, sql| {
-        difference.kind == Kind::Accepted && difference.cause.starts_with("42803") && sql.contains("GROUP BY") && sql.contains("$2")
+        let is_taken =
+            difference.kind == Kind::Accepted && difference.cause.starts_with("42803") || difference.cause.ends_with("for 42803");
+        is_taken && sql.contains("GROUP BY") && sql.contains("$1")
     }),
     ("PostgreSQL 15 calculates the age of an infinite moment from its bits", |difference, sql| {
         difference.kind == Kind::Refused && difference.cause.starts_with("22008 timestamp") && sql.contains("age(")
@@ -39,12 +41,25 @@ pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str>
     WANTED.iter().find(|(_, is_it)| is_it(difference, sql)).map(|(reason, _)| *reason)
 }
 
-/// Defects that are known, each with words that are in every statement which runs into it, or in how it differs. Those are left out, so that a
+/// Defects that are known, each with words that are in every statement which runs into it, and in how it differs. Those are left out, so that a
 /// run finds what is new, and the short one passes. Take a line out when its defect is gone; `QUIRE_RANDOM_GAPS=1` tries all of them.
 const GAPS: &[(&str, &[&str])] = &[
     ("a row that IN compares with a subquery can have no aggregate", &["refused: 42803 aggregate function calls cannot be nested"]),
+    ("nor a window function", &["refused: 42000 Aggregate function calls cannot contain window function calls"]),
+    ("an interval has at most 2,562,047 hours beside its days", &["refused: 22008 interval out of range"]),
+    ("a timestamp that an interval moves may be before 4713 BC", &["accepted, PostgreSQL refuses: 22008 timestamp out of range"]),
+    ("a date as an interval is wrong in its syntax, not in a field", &["another SQLSTATE: 22007 for 22015"]),
     ("of two columns of a subquery that have one name the first is meant", &["accepted, PostgreSQL refuses: 42702"]),
     ("LATERAL cannot begin a RIGHT or FULL JOIN", &["not supported: 0A000 Physical plan", "OuterReferenceColumn"]),
+    ("nor stand before a FULL JOIN", &["not supported: 0A000 Physical plan does not support undecorrelated", "LATERAL", "FULL JOIN"]),
+    ("nor before a RIGHT JOIN", &["not supported: 0A000 Physical plan does not support undecorrelated", "LATERAL", "RIGHT JOIN"]),
+    ("nor read past one", &["refused: 42P01 missing FROM-clause", "LATERAL", "RIGHT JOIN"]),
+    ("nor past a FULL JOIN", &["refused: 42P01 missing FROM-clause", "LATERAL", "FULL JOIN"]),
+    ("a varchar that is chosen in a subquery, an array or a set operation may be announced as a text", &["wrong type: 25 for 1043"]),
+    ("what extract gives of an infinite moment is no operand", &["not supported: 0A000 a computation with an infinite part"]),
+    ("to_date takes no 0 for a month or day that is left out", &["refused: 22008 date/time field value out of range", "to_date("]),
+    ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
+    ("a subquery that reads the row around it and calls random() is planned for each row", &["no answer in time", "random()"]),
     ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),
 ];
 

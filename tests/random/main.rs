@@ -10,7 +10,7 @@
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
-//! answers differ, and `known` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they differ in the
+//! answers differ, and `known` and `unevaluated` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they differ in the
 //! same way, and `findings` tells what is left as SQL that can be run by hand.
 
 mod case;
@@ -34,6 +34,7 @@ mod statements;
 mod tables;
 mod text;
 mod tree;
+mod unevaluated;
 
 use std::time::Duration;
 

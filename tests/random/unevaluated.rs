@@ -1,0 +1,93 @@
+//! Differences that come from what is evaluated at all, and in which order: SQL leaves that to a server.
+//!
+//! PostgreSQL computes all constants when it plans, and begins a subquery or the side of a join only when a row asks for it. Quire computes a
+//! constant when a row needs it, and begins all parts of a plan together. So one of them may meet an error, or a long computation, that the other
+//! is spared. That is no news if the other meets it too when it is given that part of the statement alone.
+
+use anyhow::Result;
+
+use crate::case::{Case, Judgement};
+use crate::servers::{Outcome, Servers};
+use crate::statements::Statement;
+use crate::tree::{Body, Expr, Query, Select, Visitor};
+
+/// Forms that are written to keep an error away: what they hold back has to stay unevaluated.
+const GUARDS: [&str; 4] = ["CASE", "coalesce(", " AND ", " OR "];
+
+/// Whether each server's error, or our lack of time, is the other's too, of a part.
+pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgement) -> Result<bool> {
+    let Statement::Query(query) = &case.statements[found.statement] else { return Ok(false) };
+    let (theirs, ours) = (failure(&found.theirs), failure(&found.ours));
+    let is_of_values = |outcome: &Outcome| matches!(outcome, Outcome::Answer(_)) || failure(outcome).is_some();
+    if theirs == ours || !is_of_values(&found.theirs) || !is_of_values(&found.ours) {
+        return Ok(false);
+    }
+    let (mut we_meet_theirs, mut they_meet_ours) = (theirs.is_none(), ours.is_none());
+    for part in parts(query, theirs.is_some()) {
+        let sent = case.way.of(&Statement::Query(part));
+        let their_part = servers.theirs(&sent).await;
+        they_meet_ours |= failure(&their_part) == ours;
+        if !we_meet_theirs && failure(&their_part) == theirs {
+            we_meet_theirs = failure(&servers.ours(&sent).await?) == theirs;
+        }
+        if we_meet_theirs && they_meet_ours {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The code of an error that comes from values, or of a time-out.
+fn failure(outcome: &Outcome) -> Option<&str> {
+    match outcome {
+        Outcome::Refused(report) if report.code.starts_with("22") => Some(&report.code),
+        Outcome::Late => Some("57014"),
+        _ => None,
+    }
+}
+
+/// The queries within a query, and the expressions of its select list, each as a statement.
+fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
+    let mut within = Within::default();
+    query.clone().walk(&mut within);
+    let mut parts = within.queries.split_off(1);
+    // They may name any of them.
+    let withs: Vec<_> = within.queries.iter().chain(&parts).flat_map(|query| query.with.clone()).collect();
+    for part in &mut parts {
+        let text = part.to_string();
+        let has = |name: &str| part.with.iter().any(|own| own.name == name);
+        let around: Vec<_> = withs.iter().filter(|with| text.contains(&with.name) && !has(&with.name)).cloned().collect();
+        part.with.splice(0..0, around);
+    }
+    let Body::Select(select) = &query.body else { return parts };
+    let mut open: Vec<&Expr> = select.items.iter().map(|item| &item.expr).collect();
+    while let Some(expr) = open.pop() {
+        let mut within = Within::default();
+        expr.clone().walk(&mut within);
+        let from = if within.has_column { select.from.clone() } else { vec![] };
+        parts.push(Query { with: query.with.clone(), ..Query::new(Body::Select(Box::new(Select::new([expr.clone()], from)))) });
+        if let Expr::Call(call) = expr
+            && (with_guarded || !GUARDS.iter().any(|guard| call.form.contains(guard)))
+        {
+            open.extend(&call.args);
+        }
+    }
+    parts
+}
+
+#[derive(Default)]
+struct Within {
+    /// The outer before the inner.
+    queries: Vec<Query>,
+    has_column: bool,
+}
+
+impl Visitor for Within {
+    fn query(&mut self, query: &mut Query) {
+        self.queries.push(query.clone());
+    }
+
+    fn expr(&mut self, expr: &mut Expr) {
+        self.has_column |= matches!(expr, Expr::Column { .. });
+    }
+}
