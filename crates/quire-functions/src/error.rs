@@ -170,6 +170,12 @@ impl fmt::Display for SqlError {
 
 impl std::error::Error for SqlError {}
 
+impl From<quire_kit::cancel::Cancelled> for SqlError {
+    fn from(_: quire_kit::cancel::Cancelled) -> SqlError {
+        SqlError::cancelled()
+    }
+}
+
 impl From<ValueError> for SqlError {
     fn from(error: ValueError) -> SqlError {
         let ValueError { code, message, detail, hint, context } = error;

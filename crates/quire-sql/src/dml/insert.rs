@@ -7,6 +7,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{Ident, Insert, OnInsert, SelectItem, SetExpr, Statement, With};
 use futures::StreamExt;
+use quire_kit::cancel;
 use quire_types::{ConstraintKind, PolicyCommand, TableDef};
 
 use crate::base::errors::{datafusion_error, scan_error};
@@ -82,6 +83,7 @@ impl StatementContext {
             let given = rows.rows.first().map_or(0, |row| row.len()).min(targets.len());
             ignored = check_insert(&shown, &targets[..given], Some(rows), overriding)?;
             for row in &mut rows.rows {
+                cancel::check()?;
                 if row.len() > targets.len() {
                     return Err(SqlError::syntax("INSERT has more expressions than target columns"));
                 }
@@ -96,12 +98,14 @@ impl StatementContext {
                 values_of_column(rows, position, shown.columns[target].ty);
             }
         }
+        cancel::check()?;
         let by_query = !matches!(source.body.as_ref(), SetExpr::Values(_));
         if let SetExpr::Values(rows) = source.body.as_ref()
             && rows.rows.iter().any(|row| row.iter().any(has_subquery))
         {
             *source.body = rows_as_selects(rows);
         }
+        cancel::check()?;
         if ignored.is_empty()
             && let Some(rows) = self.constant_rows(&source, &shown, &targets)?
         {
@@ -261,6 +265,7 @@ impl StatementContext {
                 let (_, changed) = self.before_rows(triggers, Operation::Insert, (None, Some(batch.clone())), transaction).await?;
                 batch = changed.unwrap_or(batch);
             }
+            cancel::check()?;
             writer.push(batch.clone()).await?;
             triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Insert, None, Some(&batch)));
             written.push(batch);

@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     TableFactor, TableObject, VisitorMut, With,
 };
 use quire_functions::is_reserved;
+use quire_kit::cancel;
 use quire_types::Catalog;
 use quire_walk::VisitMut;
 
@@ -45,7 +46,9 @@ pub(crate) fn resolve(
         // `on` and the like are values here, not names.
         return Ok(statement);
     }
+    // Each walk through a million rows of VALUES takes a third of a second.
     samples::write_out(&mut statement)?;
+    cancel::check()?;
     let is_aggregate = |name: &str| is_in_disguise(name) || is_aggregate(name);
     let mut names = Names::new(resolver, is_system, &is_aggregate);
     if let Statement::Insert(insert) = &statement
@@ -61,12 +64,16 @@ pub(crate) fn resolve(
     if let ControlFlow::Break(error) = statement.visit(&mut names) {
         return Err(*error);
     }
+    cancel::check()?;
     if names.spreads_row {
         row_expansion::write_out(&mut statement, &names.resolver());
     }
-    join_using::write_out(&mut statement, &names.resolver());
-    shadowed_columns::write_out(&mut statement, &names.resolver());
-    grouped_keys::write_out(&mut statement, &names.resolver());
+    if names.has_select {
+        for write_out in [join_using::write_out, shadowed_columns::write_out, grouped_keys::write_out] {
+            write_out(&mut statement, &names.resolver());
+            cancel::check()?;
+        }
+    }
     if names.merges {
         merge_clauses::write_out(&mut statement, &names.resolver())?;
     }
@@ -103,6 +110,8 @@ struct Names<'a> {
     spreads_row: bool,
     /// Whether there is a MERGE.
     merges: bool,
+    /// Whether there is a SELECT.
+    has_select: bool,
 }
 
 impl<'a> Names<'a> {
@@ -119,6 +128,7 @@ impl<'a> Names<'a> {
             names_row: false,
             spreads_row: false,
             merges: false,
+            has_select: false,
         }
     }
 
@@ -376,6 +386,7 @@ impl VisitorMut for Names<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
+        self.has_select = true;
         if select.projection.len() > TARGETS_MAX {
             return flow(Err(too_many_targets()));
         }

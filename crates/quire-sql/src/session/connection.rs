@@ -277,9 +277,9 @@ impl Session {
         let ended = lifetime.run(work).await;
         // A session that waits for its client does not keep a text.
         let source = std::mem::take(&mut self.source);
-        self.shape.note(&source);
-        if ended.is_err() {
-            self.fail();
+        match ended {
+            Ok(_) => self.shape.note(&source),
+            Err(_) => self.fail(),
         }
         self.settle_advisory_locks().await;
         match ended {

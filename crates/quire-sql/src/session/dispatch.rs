@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{ObjectType, ResetStatement, Statement};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_kit::cancel;
 
 use crate::SqlError;
 use crate::ddl::policies::changes_policies;
@@ -172,10 +173,13 @@ impl Session {
         if is_kept(&statement) {
             self.statement.settle(&mut statement, &self.statement.statement_home())?;
         }
+        cancel::check()?;
         let locks = self.statement.take_locks(&mut statement, transaction)?;
+        cancel::check()?;
         if let Some(name) = prepared_statements::parameter_in(&statement) {
             return Err(SqlError::new("42P02", format!("there is no parameter {name}")));
         }
+        cancel::check()?;
         let statement = Box::pin(self.with_advisory_locks(statement)).await?;
         match statement {
             Statement::Query(query) if !changes_within(&query).is_empty() => {
