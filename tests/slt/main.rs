@@ -173,6 +173,7 @@ files! {
     shared_subplans,
     shown_digits,
     subqueries_nested,
+    subqueries_typed_and_deep,
     temp_tables,
     temporary_views,
     time_zones,

@@ -29,6 +29,7 @@ mod passes;
 pub use passes::optimizer_rules;
 
 mod dependencies;
+mod distinct_on;
 pub use dependencies::with_true_dependencies;
 
 mod contains;

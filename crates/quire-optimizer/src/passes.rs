@@ -5,12 +5,11 @@
 //! and find it in the first pass, or never; to ask them all again took a seventh of a query's planning. One of them undoes what ours did, too:
 //! `eliminate_cross_join` makes bushy orders left-deep. So the second pass has the rules named in [`AGAIN`] and ours.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
 use quire_walk::{PlanWalk, Walk};
 
@@ -18,7 +17,7 @@ use crate::contains::contains_expression;
 use crate::rule::contains;
 use crate::semi_join::SemiJoinPushdown;
 use crate::{
-    JoinOrder, TableStatistics, conditions, cross_joins, dependencies, excluded_partitions, magic_set, not_in, null_keys,
+    JoinOrder, TableStatistics, conditions, cross_joins, dependencies, distinct_on, excluded_partitions, magic_set, not_in, null_keys,
     null_simplifications,
 };
 
@@ -72,7 +71,7 @@ fn in_our_terms(rule: Rule) -> Rule {
         "rewrite_set_comparison" => Arc::new(OnSetComparisons(rule)),
         "extract_equijoin_predicate" => Arc::new(null_keys::OrdinaryKeys(rule)),
         "eliminate_cross_join" => Arc::new(cross_joins::ListedJoins(rule)),
-        "replace_distinct_aggregate" => Arc::new(OrderedOnce(rule)),
+        "replace_distinct_aggregate" => Arc::new(distinct_on::PlainKeys(rule)),
         PUSH_DOWN_FILTER => Arc::new(conditions::PushedConditions(rule)),
         _ => rule,
     }
@@ -185,34 +184,5 @@ impl OptimizerRule for OnSetComparisons {
             true => self.0.rewrite(plan, config),
             false => Ok(Transformed::no(plan)),
         }
-    }
-}
-
-/// The rule that takes the first row of each group for DISTINCT ON. By what it is asked for twice (`ORDER BY x, s, s DESC`) rows are ordered
-/// once: the aggregates that it makes fail at more.
-#[derive(Debug)]
-struct OrderedOnce(Rule);
-
-impl OptimizerRule for OrderedOnce {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        self.0.apply_order()
-    }
-
-    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        let LogicalPlan::Distinct(Distinct::On(mut distinct)) = plan else { return self.0.rewrite(plan, config) };
-        // The first are those of the groups, one for each.
-        let groups = distinct.on_expr.len();
-        if let Some(order) = &mut distinct.sort_expr {
-            let (mut seen, mut count) = (HashSet::new(), 0);
-            order.retain(|sorted| {
-                count += 1;
-                seen.insert(sorted.expr.clone().unalias()) || count <= groups
-            });
-        }
-        self.0.rewrite(LogicalPlan::Distinct(Distinct::On(distinct)), config)
     }
 }

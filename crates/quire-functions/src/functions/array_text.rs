@@ -1,15 +1,18 @@
 //! Arrays as text: `array_to_string`, and what `string_agg` makes of what was gathered.
 
-use arrow::array::{Array, ArrayRef};
-use arrow::datatypes::DataType;
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
-use datafusion::logical_expr::{ScalarUDF, Volatility};
+use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
+use quire_types::SqlType;
 
 use super::arrays::arrays_of;
 use super::json::list_of_texts;
-use super::native::{Call, no_function_of};
+use super::native::{Call, no_function_of, plain};
 use super::overloads::{Function, Gives, Kind, each2, form};
 use super::result_limits::joined;
+use super::string_agg::{append, as_bytes, is_bytes};
 use super::text::outputs;
 
 use Kind::Text;
@@ -21,7 +24,16 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
             Volatility::Stable,
             vec![form(&[Kind::Array, Text], Gives::Is(Text), to_string), form(&[Kind::Array, Text, Text], Gives::Is(Text), to_string)],
         ),
-        Function::udf("quire_joined", vec![form(&[Kind::Array, Kind::Array], Gives::Is(Text), join_gathered)]),
+        Function::of(
+            "quire_joined",
+            Volatility::Stable,
+            vec![
+                form(&[Kind::Array, Text], Gives::By(of_items), |call| if gives_bytes(call) { join_bytes(call) } else { to_string(call) }),
+                form(&[Kind::Array, Kind::Array], Gives::By(of_items), |call| {
+                    if gives_bytes(call) { join_bytes(call) } else { join_gathered(call) }
+                }),
+            ],
+        ),
     ]
 }
 
@@ -55,5 +67,36 @@ fn join_gathered(call: &Call) -> Result<ArrayRef> {
             out.extend(text);
         }
         Ok(Some(out))
+    }))
+}
+
+fn has_bytes(ty: &DataType) -> bool {
+    matches!(ty, DataType::List(item) if is_bytes(item.data_type()))
+}
+
+/// Bytes of bytes, and a text of all else.
+fn of_items(args: &ReturnFieldArgs) -> Result<Field> {
+    plain(if has_bytes(args.arg_fields[0].data_type()) { SqlType::Bytea } else { SqlType::Text }.arrow())
+}
+
+fn gives_bytes(call: &Call) -> bool {
+    has_bytes(call.arrays[0].data_type())
+}
+
+/// Bytes, each but the first with a constant before it, or with the bytes of the other array.
+fn join_bytes(call: &Call) -> Result<ArrayRef> {
+    let as_lists = |array| cast(array, &DataType::new_list(DataType::BinaryView, true));
+    let values = as_lists(&call.arrays[0])?;
+    let others = (!call.arrays[1].data_type().is_string()).then(|| as_lists(&call.arrays[1])).transpose()?;
+    call.blobs(values.as_list::<i32>().iter().enumerate().map(|(row, values)| {
+        let Some(values) = values else { return Ok(None) };
+        let others = others.as_ref().map(|others| others.as_list::<i32>().value(row));
+        let constant = if others.is_none() { as_bytes(call.text(1).value(row))? } else { vec![] };
+        let mut others = others.iter().flat_map(|others| others.as_binary_view());
+        let mut joined = None;
+        for bytes in values.as_binary_view() {
+            append(&mut joined, others.next().flatten().unwrap_or(&constant), bytes.unwrap_or_default())?;
+        }
+        Ok(joined)
     }))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator};
 use arrow::compute::kernels::zip::zip;
 use arrow::compute::{SortOptions, cast, is_not_null};
-use arrow::datatypes::{DataType, Field, FieldRef};
+use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::functions::core::{coalesce, greatest, least, nullif};
@@ -35,6 +35,15 @@ fn mixed(given: &[DataType]) -> Option<DataType> {
         return None;
     }
     Some(if given.iter().any(DataType::is_floating) { DataType::Float64 } else { DataType::LargeBinary })
+}
+
+/// The type of numerics beside floats, and of dates beside timestamps: the planner would take a numeric, and nanoseconds.
+fn met(given: &[DataType]) -> Option<DataType> {
+    if given.iter().any(|ty| matches!(ty, DataType::Decimal128(..))) {
+        return [DataType::Float64, DataType::Float32].into_iter().find(|float| given.contains(float));
+    }
+    let timestamps = given.iter().filter(|ty| matches!(ty, DataType::Timestamp(TimeUnit::Microsecond, _)));
+    timestamps.max_by_key(|ty| matches!(ty, DataType::Timestamp(_, Some(_)))).filter(|_| given.contains(&DataType::Date32)).cloned()
 }
 
 /// Whether `nullif` gives its first argument as it is beside one of another type, with which PostgreSQL compares it without a cast.
@@ -122,6 +131,9 @@ impl ScalarUDFImpl for Choosing {
         }
         if given.iter().any(is_exact) {
             return Ok(vec![DataType::LargeBinary; given.len()]);
+        }
+        if let Some(ty) = met(given).filter(|_| self.name() != "nullif") {
+            return Ok(vec![ty; given.len()]);
         }
         if let Some(ty) = only_beside_literals(given) {
             // The planner has no cast from text to bytes of a fixed length and to ranges, but the literals are read before it looks for one.

@@ -1,27 +1,44 @@
-//! `string_agg`, whose text is no longer than a value may be.
+//! `string_agg`, of texts and of bytes, whose result is no longer than a value may be.
 
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_aggregate::string_agg::string_agg_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature, TypeSignature,
+};
+use datafusion::physical_expr::expressions::Literal;
+use quire_types::SqlType;
 
 use super::array_agg::in_asked_order;
 use super::native::sql_error;
 use super::result_limits::requested;
-use crate::values::VALUE_BYTES_MAX;
+use crate::SqlError;
+use crate::values::{Home, VALUE_BYTES_MAX, parse_text};
 
 pub(super) fn string_agg() -> AggregateUDF {
-    AggregateUDF::from(Bounded { function: string_agg_udaf() })
+    Bounded::of(string_agg_udaf())
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Bounded {
     function: Arc<AggregateUDF>,
+    signature: Signature,
+}
+
+impl Bounded {
+    fn of(function: Arc<AggregateUDF>) -> AggregateUDF {
+        let of_bytes = [DataType::BinaryView, DataType::Binary]
+            .into_iter()
+            .flat_map(|bytes| [DataType::Utf8, DataType::Null].map(|between| TypeSignature::Exact(vec![bytes.clone(), between])));
+        let forms = std::iter::once(function.signature().type_signature.clone()).chain(of_bytes).collect();
+        AggregateUDF::from(Bounded { signature: Signature::one_of(forms, function.signature().volatility), function })
+    }
 }
 
 impl AggregateUDFImpl for Bounded {
@@ -30,23 +47,29 @@ impl AggregateUDFImpl for Bounded {
     }
 
     fn signature(&self) -> &Signature {
-        self.function.signature()
+        &self.signature
     }
 
     fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.function.return_type(given)
+        if given.first().is_some_and(is_bytes) { Ok(DataType::BinaryView) } else { self.function.return_type(given) }
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        if is_bytes(args.return_field.data_type()) {
+            return Ok(vec![Field::new(format!("{}[bytes]", args.name), DataType::BinaryView, true).into()]);
+        }
         self.function.state_fields(args)
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        if is_bytes(args.return_field.data_type()) {
+            return Ok(Box::new(JoinedBytes::of(&args)?));
+        }
         Ok(Box::new(BoundedText { inner: in_asked_order(&self.function, args)? }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        self.function.groups_accumulator_supported(args)
+        !is_bytes(args.return_field.data_type()) && self.function.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
@@ -59,7 +82,7 @@ impl AggregateUDFImpl for Bounded {
 
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
-            ReversedUDAF::Reversed(function) => ReversedUDAF::Reversed(Arc::new(AggregateUDF::from(Bounded { function }))),
+            ReversedUDAF::Reversed(function) => ReversedUDAF::Reversed(Arc::new(Bounded::of(function))),
             other => other,
         }
     }
@@ -100,6 +123,66 @@ impl Accumulator for BoundedText {
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
         self.inner.merge_batch(states)?;
         self.check()
+    }
+}
+
+pub(super) fn is_bytes(ty: &DataType) -> bool {
+    matches!(ty, DataType::BinaryView | DataType::Binary)
+}
+
+/// A delimiter in quotes, beside bytes.
+pub(super) fn as_bytes(text: &str) -> Result<Vec<u8>, SqlError> {
+    Ok(parse_text(SqlType::Bytea, text, &Home::unknown())?.as_binary_view().value(0).to_vec())
+}
+
+/// Adds bytes to those that are there, with a delimiter between them.
+pub(super) fn append(joined: &mut Option<Vec<u8>>, between: &[u8], bytes: &[u8]) -> Result<(), SqlError> {
+    let between = if joined.is_some() { between } else { &[] };
+    let joined = joined.get_or_insert_default();
+    requested(Some(joined.len() + between.len() + bytes.len()))?;
+    joined.extend_from_slice(between);
+    joined.extend_from_slice(bytes);
+    Ok(())
+}
+
+/// Of bytes in any order, with a constant between them: other calls are planned as lists.
+#[derive(Debug)]
+struct JoinedBytes {
+    between: Vec<u8>,
+    joined: Option<Vec<u8>>,
+}
+
+impl JoinedBytes {
+    fn of(args: &AccumulatorArgs) -> Result<JoinedBytes> {
+        let between = args.exprs.get(1).and_then(|between| between.downcast_ref::<Literal>());
+        let Some(between) = between.filter(|_| !args.is_distinct && args.order_bys.is_empty()) else {
+            return Err(sql_error(SqlError::unsupported("this string_agg of bytea")));
+        };
+        let between = between.value().try_as_str().flatten().map(as_bytes).transpose().map_err(sql_error)?;
+        Ok(JoinedBytes { between: between.unwrap_or_default(), joined: None })
+    }
+}
+
+impl Accumulator for JoinedBytes {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        let values = cast(&values[0], &DataType::BinaryView)?;
+        values.as_binary_view().iter().flatten().try_for_each(|bytes| append(&mut self.joined, &self.between, bytes)).map_err(sql_error)
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        Ok(ScalarValue::BinaryView(self.joined.clone()))
+    }
+
+    fn size(&self) -> usize {
+        size_of_val(self) + self.between.capacity() + self.joined.as_ref().map_or(0, Vec::capacity)
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        Ok(vec![ScalarValue::BinaryView(self.joined.take())])
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        self.update_batch(states)
     }
 }
 

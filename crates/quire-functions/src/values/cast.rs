@@ -123,7 +123,7 @@ fn becomes_money(ty: SqlType) -> bool {
 }
 
 /// Casts an array; `home` is the session's, for dates and times.
-pub(crate) fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
     let zone = home.zone();
     let wanted = to.arrow();
     let mismatch = || {

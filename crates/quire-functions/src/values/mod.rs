@@ -88,7 +88,8 @@ mod coerce;
 pub use coerce::coerce;
 
 mod cast;
-pub(crate) use cast::{can_cast, cast_to, text_of};
+pub use cast::cast_to;
+pub(crate) use cast::{can_cast, text_of};
 
 #[cfg(test)]
 mod tests;

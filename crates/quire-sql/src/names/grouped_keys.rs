@@ -49,8 +49,8 @@ fn loses_keys(select: &Select) -> bool {
     let loses = |table: &TableWithJoins| {
         let weight = |join: &Join| match join.join_operator {
             JoinOperator::FullOuter(_) => 3,
-            JoinOperator::Right(_) | JoinOperator::RightOuter(_) => 2,
             _ if matches!(join.relation, TableFactor::NestedJoin { .. }) => 3,
+            JoinOperator::Right(_) | JoinOperator::RightOuter(_) => 2,
             _ => 0,
         };
         let weight: usize = table.joins.iter().map(weight).sum();

@@ -22,7 +22,7 @@ use crate::names::rows_in_changes::returned;
 use crate::names::whole_rows::name_of;
 use crate::postgres::relations;
 use crate::syntax::ast::{call, constraint, constraint_mut};
-use crate::syntax::column_names::{derived_names, item_name, marked};
+use crate::syntax::column_names::{column_name, derived_names, item_name, marked};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::set_returning::has_one_column;
@@ -329,7 +329,12 @@ impl Written<'_> {
                 let name = item_name(&SelectItem::UnnamedExpr(expr.clone()));
                 let is_column = matches!(expr, Expr::Identifier(_));
                 self.name_merged(&mut expr, columns);
-                vec![if is_column { named(expr, name.as_deref()) } else { SelectItem::UnnamedExpr(expr) }]
+                let is_renamed = name.as_ref() != Some(&column_name(&expr));
+                vec![match name {
+                    name if is_column => named(expr, name.as_deref()),
+                    Some(name) if is_renamed => SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', name) },
+                    _ => SelectItem::UnnamedExpr(expr),
+                }]
             }
             _ => {
                 self.name_merged(&mut item, columns);

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use datafusion::common::DFSchema;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, JoinType, LogicalPlan};
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, Join, JoinType, LogicalPlan};
 use quire_functions::functions::{CAST, ENUM_RANGE, LISTED, STACKED};
 use quire_types::{Reg, SqlType, TableDef};
 
 use crate::base::result::WireType;
 use crate::names::reg_casts::given_by_name;
 use crate::planner::operands::operand_field;
+use crate::planner::type_coercion::CHOOSING;
 use crate::planner::wire_type::wire_type;
 use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::syntax::normalize::PRECISION;
@@ -23,9 +24,10 @@ const OF_NAMES: [&str; 4] = ["quire_current_user", "quire_session_user", "curren
 
 /// The type of a column that is a text, or an array of them, if the expression from which it comes says more.
 pub(crate) fn wire_type_of(plan: &LogicalPlan, column: usize) -> Option<WireType> {
-    let (expr, input) = origin(plan, column)?;
+    let (expr, below) = origin(plan, column)?;
+    let input = below.schema().as_ref();
     match uncast(expr) {
-        case @ Expr::Case(_) => case_type(case, input).map(WireType::of),
+        case @ Expr::Case(_) => value_type(case, below).map(WireType::of),
         Expr::AggregateFunction(call) if call.func.name() == "array_agg" => {
             let (_, field) = call.params.args.first()?.to_field(input).ok()?;
             match (wire_type(&field), SqlType::of_field(&field)) {
@@ -37,13 +39,16 @@ pub(crate) fn wire_type_of(plan: &LogicalPlan, column: usize) -> Option<WireType
                 _ => None,
             }
         }
+        Expr::WindowFunction(call) if ["lag", "lead", "first_value", "last_value", "nth_value"].contains(&call.fun.name()) => {
+            value_type(call.params.args.first()?, below).map(without_length).map(WireType::of)
+        }
         Expr::ScalarFunction(call) if OF_NAMES.contains(&call.func.name()) => Some(WireType::Name),
         Expr::ScalarFunction(call) if call.func.name() == "current_schemas" => Some(WireType::Names),
-        Expr::ScalarFunction(call) if ["coalesce", "greatest", "least"].contains(&call.func.name()) => {
-            chosen_type(call.args.iter().collect(), input).or_else(|| row_type(expr, call, input)).map(WireType::of)
+        Expr::ScalarFunction(call) if CHOOSING.contains(&call.func.name()) => {
+            chosen_type(call.args.iter().collect(), below).or_else(|| row_type(expr, call, input)).map(WireType::of)
         }
         Expr::ScalarFunction(call) if call.func.name() == "nullif" => {
-            chosen_type(call.args.iter().take(1).collect(), input).filter(|ty| !matches!(ty, SqlType::Varchar(_))).map(WireType::of)
+            chosen_type(call.args.iter().take(1).collect(), below).filter(|ty| !matches!(ty, SqlType::Varchar(_))).map(WireType::of)
         }
         function @ Expr::ScalarFunction(call) => {
             noted_array(call, input).map(WireType::Array).or_else(|| row_type(function, call, input).map(WireType::of))
@@ -162,18 +167,7 @@ fn stored_column(plan: &LogicalPlan, column: usize) -> Option<(&Arc<TableDef>, u
             [Expr::GroupingSet(_)] => None,
             keys => named_column(keys.get(column)?, &aggregate.input),
         },
-        LogicalPlan::Join(join) => {
-            let left = join.left.schema().fields().len();
-            match join.join_type {
-                JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full if column >= left => {
-                    stored_column(&join.right, column - left)
-                }
-                JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full | JoinType::LeftSemi | JoinType::LeftAnti => {
-                    stored_column(&join.left, column)
-                }
-                _ => None,
-            }
-        }
+        LogicalPlan::Join(join) => side_of(join, column).and_then(|(side, column)| stored_column(side, column)),
         // What window functions give comes behind the columns of their input.
         LogicalPlan::Window(_)
         | LogicalPlan::Sort(_)
@@ -186,6 +180,17 @@ fn stored_column(plan: &LogicalPlan, column: usize) -> Option<(&Arc<TableDef>, u
     }
 }
 
+/// The side of a join that a column is of, and its place there.
+fn side_of(join: &Join, column: usize) -> Option<(&LogicalPlan, usize)> {
+    match (join.join_type, column.checked_sub(join.left.schema().fields().len())) {
+        (JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full, Some(at)) => Some((&join.right, at)),
+        (JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full | JoinType::LeftSemi | JoinType::LeftAnti, None) => {
+            Some((&join.left, column))
+        }
+        _ => None,
+    }
+}
+
 fn named_column<'a>(expr: &Expr, input: &'a LogicalPlan) -> Option<(&'a Arc<TableDef>, usize)> {
     match plain(expr) {
         Expr::Column(named) => stored_column(input, input.schema().maybe_index_of_column(named)?),
@@ -194,11 +199,11 @@ fn named_column<'a>(expr: &Expr, input: &'a LogicalPlan) -> Option<(&'a Arc<Tabl
 }
 
 /// The expression from which a column comes, and what it is over.
-fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
+fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &LogicalPlan)> {
     match plan {
         LogicalPlan::Projection(projection) => match plain(projection.expr.get(column)?) {
             Expr::Column(named) => origin(&projection.input, projection.input.schema().maybe_index_of_column(named)?),
-            expr => Some((expr, projection.input.schema().as_ref())),
+            expr => Some((expr, projection.input.as_ref())),
         },
         LogicalPlan::Aggregate(aggregate) => {
             let keys = aggregate.schema.fields().len() - aggregate.aggr_expr.len();
@@ -209,12 +214,18 @@ fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &DFSchema)> {
             };
             match plain(expr) {
                 Expr::Column(named) => origin(&aggregate.input, aggregate.input.schema().maybe_index_of_column(named)?),
-                expr => Some((expr, aggregate.input.schema().as_ref())),
+                expr => Some((expr, aggregate.input.as_ref())),
             }
         }
+        LogicalPlan::Window(window) => match column.checked_sub(window.input.schema().fields().len()) {
+            Some(at) => Some((plain(window.window_expr.get(at)?), window.input.as_ref())),
+            None => origin(&window.input, column),
+        },
+        LogicalPlan::Join(join) => side_of(join, column).and_then(|(side, column)| origin(side, column)),
+        LogicalPlan::Subquery(lateral) => origin(&lateral.subquery, column),
         LogicalPlan::Distinct(Distinct::On(distinct)) => match plain(distinct.select_expr.get(column)?) {
             Expr::Column(named) => origin(&distinct.input, distinct.input.schema().maybe_index_of_column(named)?),
-            expr => Some((expr, distinct.input.schema().as_ref())),
+            expr => Some((expr, distinct.input.as_ref())),
         },
         LogicalPlan::Sort(_)
         | LogicalPlan::Limit(_)
@@ -238,12 +249,18 @@ fn uncast(expr: &Expr) -> &Expr {
     }
 }
 
-/// The type of a CASE. NULL, and constants in quotes, take that of the other results, and leave it without a length.
-fn case_type(expr: &Expr, input: &DFSchema) -> Option<SqlType> {
+/// The type of a value. Of those that are chosen among, NULL and constants in quotes take that of the others, and leave it without a length.
+fn value_type(expr: &Expr, input: &LogicalPlan) -> Option<SqlType> {
     let expr = uncast(expr);
     let Expr::Case(case) = expr else {
-        let (_, field) = expr.to_field(input).ok()?;
-        return SqlType::of_field(&field);
+        let said = SqlType::of_field(&expr.to_field(input.schema()).ok()?.1);
+        let known = match expr {
+            _ if said != Some(SqlType::Text) => None,
+            Expr::ScalarFunction(call) if CHOOSING.contains(&call.func.name()) => chosen_type(call.args.iter().collect(), input),
+            Expr::Column(column) => wire_type_of(input, input.schema().maybe_index_of_column(column)?).map(WireType::stored),
+            _ => None,
+        };
+        return known.or(said);
     };
     // PostgreSQL looks at ELSE first.
     let results = case.else_expr.iter().chain(case.when_then_expr.iter().map(|(_, result)| result));
@@ -252,9 +269,9 @@ fn case_type(expr: &Expr, input: &DFSchema) -> Option<SqlType> {
 }
 
 /// The one type of values of which one is chosen; of texts of different types the first one's.
-fn chosen_type(values: Vec<&Expr>, input: &DFSchema) -> Option<SqlType> {
+fn chosen_type(values: Vec<&Expr>, input: &LogicalPlan) -> Option<SqlType> {
     let (constants, others): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| matches!(uncast(value), Expr::Literal(..)));
-    let types = others.into_iter().map(|value| case_type(value, input)).collect::<Option<Vec<_>>>()?;
+    let types = others.into_iter().map(|value| value_type(value, input)).collect::<Option<Vec<_>>>()?;
     let first = *types.first()?;
     let is_text = |ty: &SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_));
     if types.iter().all(|ty| *ty == first) {

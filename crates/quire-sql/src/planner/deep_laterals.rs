@@ -11,6 +11,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::expr_has_subquery;
 use crate::planner::per_row_subqueries::{State, lateral_on_condition, lateral_subquery, outer_references};
+use crate::planner::subqueries_below;
 
 /// The plan with calls for such relations.
 pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
@@ -28,6 +29,8 @@ pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
             }
             _ => join.right.clone(),
         };
+        // What is in a call is not seen by the corrections that follow.
+        let right = Arc::new(subqueries_below::apply(Arc::unwrap_or_clone(right), state)?);
         let called = lateral_on_condition(&Join { right, ..join.clone() }, state)?;
         Ok(called.map_or_else(|| Transformed::no(node), Transformed::yes))
     })?;

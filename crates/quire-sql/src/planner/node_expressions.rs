@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchemaRef, JoinType, NullEquality, Result};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, Result};
 use datafusion::logical_expr::expr::{Exists, InList, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, Join, LogicalPlan, Operator, Subquery};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, Join, LogicalPlan, Operator, Subquery};
 use quire_walk::{PlanWalk, Walk};
 
 /// A node with its expressions changed and its columns' names kept.
@@ -22,6 +22,11 @@ pub(crate) fn rewritten(
         Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })
     })?;
     if changed.transformed { changed.map_data(LogicalPlan::recompute_schema) } else { Ok(changed) }
+}
+
+/// Columns that a select list may pass on: the number of a grouping set is gone when `grouping()` has been planned.
+pub(super) fn lasting_columns(schema: &DFSchema) -> impl Iterator<Item = Column> {
+    schema.columns().into_iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID)
 }
 
 pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {

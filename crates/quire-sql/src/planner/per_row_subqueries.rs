@@ -4,70 +4,42 @@
 //! Queries of the catalogs are full of them (`psql`'s own, those of drivers), over few rows. So in such queries a subquery in a
 //! select list becomes a call of an asynchronous function, which puts the outer values into the subquery's plan and runs it; an inner
 //! one is treated alike when its turn comes. Filters' EXISTS and IN, which become joins, are left alone. Any other query is treated so
-//! when the planner has found no join for it: slow and right. After a few runs there is one plan for those that follow ([`SubqueryRuns`]).
+//! when the planner has found no join for it: slow and right. The function is in `subquery_call`.
 //!
 //! The planner makes joins from the inside out, each with the query around it. So it has none for a subquery that reads columns of a query
 //! further out ("suppliers of all parts": NOT EXISTS a part such that NOT EXISTS a supply of the part by the supplier). What is in the query
 //! that has those columns becomes a call in any query, before the planner tries; not in the condition of a join, which could not wait for it.
 
-use std::collections::{HashMap, HashSet};
-use std::hash::{Hash, Hasher};
+use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 
-use arrow::array::{Array, ListArray, StructArray, make_comparator, new_empty_array};
-use arrow::buffer::OffsetBuffer;
-use arrow::compute::{SortOptions, cast, concat};
-use arrow::datatypes::{DataType, Field, FieldRef};
-use arrow::record_batch::RecordBatch;
-use datafusion::common::cast::as_int32_array;
-use datafusion::common::metadata::FieldMetadata;
+use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, JoinType, Result, ScalarValue, TableReference, UnnestOptions};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
 use datafusion::functions::core::expr_fn::get_field;
-use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
-use datafusion::logical_expr::expr::{Case, Exists, InSubquery, Placeholder, ScalarFunction};
+use datafusion::logical_expr::expr::{Case, Exists, InSubquery, ScalarFunction};
 use datafusion::logical_expr::logical_plan::{Join, Subquery, SubqueryAlias};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, Filter, LogicalPlan, LogicalPlanBuilder, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature,
-    Volatility, lit,
-};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::optimizer::Optimizer;
 use datafusion::optimizer::rewrite_set_comparison::RewriteSetComparison;
-use datafusion::physical_plan::{ExecutionPlan, collect};
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::RwLock;
-use quire_functions::functions::{as_compared, sql_error};
-use quire_kit::cancel;
-use quire_optimizer::open_constant;
-use quire_types::SqlType;
+use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
-use crate::SqlError;
-use crate::execution::task_context::task_context;
 use crate::planner::lateral_projections::{made_name, rows_beside};
-use crate::planner::node_expressions::{expr_has_subquery, rewritten, subquery_of, with_plan};
-use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
+use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewritten, subquery_of, with_plan};
+use crate::planner::subquery_call::{CALL, Kind, UNWANTED, WANTED, call};
 use crate::planner::{
-    constant_types, infinite_parts, interval_keys, joined_subqueries, joins_by_row, nested_calls, not_decorrelated, row_in_lists,
+    constant_types, infinite_parts, interval_keys, joins_by_row, nested_calls, not_decorrelated, refused_subqueries, row_in_lists,
     time_zone_casts, type_coercion, untyped_literals, volatile_values, window_keys,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
 const LATERAL: &str = "quire:lateral";
-
-/// The function that runs a subquery.
-const CALL: &str = "quire_apply";
-
-/// For more distinct sets of outer values a subquery is planned once for all of them.
-const PLANNED_RUNS: usize = 3;
-
-/// Whether a row wants a call. Numbers, as the planner makes AND and OR of a CASE that gives booleans, and they look at all conditions.
-const WANTED: i32 = 1;
-const UNWANTED: i32 = 0;
 
 /// What a filter's calls are named, with a number.
 const CALLED: &str = "quire:called";
@@ -97,9 +69,13 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
     // The planner refuses some of these before it looks for joins.
     let correlated = has_subquery(&plan, &has_correlation).then(|| plan.clone());
     let plan = match (analyzed(plan), correlated) {
-        (Err(error), Some(plan)) if is_about_groups(&error) => analyzed(where_needed(plan, state, &is_grouped)?.data)?,
-        (Err(error), Some(plan)) if is_about_windows(&error) => analyzed(where_needed(plan, state, &has_windows)?.data)?,
-        (Err(error), Some(plan)) if is_about_sides(&error) => analyzed(where_needed(plan, state, &has_sides)?.data)?,
+        (Err(error), Some(plan)) if refused_subqueries::is_refusal(&error) => {
+            // The outermost that reads a query around it: a call can be given the columns of its own query only.
+            let is_one = |subquery: &Subquery| {
+                outer_references(&subquery.subquery).is_ok_and(|read| !read.is_empty()) && refused_subqueries::has_refused_part(subquery)
+            };
+            analyzed(where_needed(plan, state, &is_one)?.data)?
+        }
         (analyzed, _) => analyzed?,
     };
     // Not before: a call gives the type that is known then, and IN compares the types that both sides have then.
@@ -149,7 +125,7 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
         calls.push(expr.alias(name.as_str()));
         Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name))))
     })?;
-    let columns: Vec<Expr> = filter.input.schema().columns().into_iter().map(Expr::Column).collect();
+    let columns: Vec<Expr> = lasting_columns(filter.input.schema()).map(Expr::Column).collect();
     let mut plan = LogicalPlanBuilder::from(Arc::unwrap_or_clone(filter.input));
     if let Some(others) = conjunction(others) {
         plan = plan.filter(others)?;
@@ -160,36 +136,6 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
 pub(super) fn is_call(expr: &Expr) -> bool {
     let Expr::ScalarFunction(ScalarFunction { func, .. }) = expr else { return false };
     func.name() == CALL
-}
-
-/// Whether a subquery groups what it has for the row around it.
-fn is_grouped(subquery: &Subquery) -> bool {
-    let groups = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Aggregate(aggregate) if !aggregate.group_expr.is_empty()));
-    !subquery.outer_ref_columns.is_empty() && subquery.subquery.exists(groups).unwrap_or(false)
-}
-
-/// The planner has no join for a subquery with groups by other columns than those that the row around it gives.
-fn is_about_groups(error: &DataFusionError) -> bool {
-    matches!(error.find_root(), DataFusionError::Plan(message) if message.contains("GROUP BY clause in a scalar correlated subquery"))
-}
-
-fn has_windows(subquery: &Subquery) -> bool {
-    !subquery.outer_ref_columns.is_empty() && subquery.subquery.exists(|node| Ok(matches!(node, LogicalPlan::Window(_)))).unwrap_or(false)
-}
-
-/// Nor for one with a window that reads the row around it.
-fn is_about_windows(error: &DataFusionError) -> bool {
-    matches!(error.find_root(), DataFusionError::Plan(message) if message.starts_with("Window expressions should not contain a mixed"))
-}
-
-fn has_sides(subquery: &Subquery) -> bool {
-    let is_uneven = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Join(join) if join.join_type != JoinType::Inner));
-    !subquery.outer_ref_columns.is_empty() && subquery.subquery.exists(is_uneven).unwrap_or(false)
-}
-
-/// Nor for one that reads that row on the wrong side of an outer join, INTERSECT or EXCEPT.
-fn is_about_sides(error: &DataFusionError) -> bool {
-    matches!(error.find_root(), DataFusionError::Plan(message) if message.starts_with("Accessing outer reference columns is not allowed"))
 }
 
 /// Whether a subquery within `plan` reads columns that are not of the query it is in.
@@ -228,8 +174,8 @@ pub(crate) async fn physical_plan(
             Ok((physical, None))
         }
         // All names have been found before: it was lost on the way to a join.
-        Err(error) if is_of_planning(&error) && has_subquery(plan, &has_correlation) => {
-            let called = everywhere(plan.clone(), state, true)?;
+        Err(error) if is_of_planning(&error) && contains_node(plan, |node| Ok(node.contains_outer_reference()))? => {
+            let called = everywhere(without_quantifiers(plan, session)?, state, true)?;
             Box::pin(session.create_physical_plan(&called)).await.map(|physical| (physical, None)).map_err(|_| error)
         }
         planned => planned.map(|(physical, optimized)| (physical, Some(optimized))),
@@ -273,7 +219,7 @@ fn has_no_join(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::NotImplemented(message) if left_over(message))
 }
 
-fn reads_catalog(plan: &LogicalPlan) -> Result<bool> {
+pub(super) fn reads_catalog(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     plan.apply_throughout(|node| {
         if let LogicalPlan::TableScan(scan) = node
@@ -486,7 +432,7 @@ fn where_chosen(case: Case) -> Result<Transformed<Expr>> {
     Ok(Transformed::new_transformed(Expr::Case(case), is_changed))
 }
 
-fn holds(schemas: &[DFSchemaRef], column: &Column) -> bool {
+pub(super) fn holds(schemas: &[DFSchemaRef], column: &Column) -> bool {
     schemas.iter().any(|schema| schema.has_column(column))
 }
 
@@ -524,310 +470,4 @@ fn further_out(subquery: &Subquery, around: &[DFSchemaRef]) -> Result<Vec<(Field
     let mut references = outer_references(&subquery.subquery)?;
     references.retain(|(_, column)| !holds(around, column));
     Ok(references)
-}
-
-/// What stands for a column of the query around a subquery, with its type by SQL: a json is a text otherwise.
-fn typed(value: &Expr, field: &FieldRef) -> Expr {
-    match value {
-        Expr::Literal(value, _) => Expr::Literal(value.clone(), Some(FieldMetadata::from(field.as_ref()))),
-        Expr::Placeholder(Placeholder { id, field: Some(own) }) => {
-            let metadata = field.metadata().clone().into_iter().chain(own.metadata().clone()).collect();
-            Expr::Placeholder(Placeholder::new_with_field(id.clone(), Some(Arc::new(own.as_ref().clone().with_metadata(metadata)))))
-        }
-        other => other.clone(),
-    }
-}
-
-/// The subquery's plan with constants for the columns of the query around it.
-fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> Result<LogicalPlan> {
-    let within = |subquery: Subquery, inputs: &[DFSchemaRef]| -> Result<Subquery> {
-        let mut values = values.clone();
-        values.retain(|column, _| !holds(inputs, column));
-        let plan = substituted(subquery.subquery.as_ref().clone(), &values)?;
-        let known = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if values.contains_key(column));
-        let outer_ref_columns = subquery.outer_ref_columns.iter().filter(|expr| !known(expr)).cloned().collect();
-        Ok(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: subquery.spans })
-    };
-    let changed = plan.transform_up(|node| {
-        if let LogicalPlan::Subquery(subquery) = &node
-            && outer_references(&subquery.subquery)?.is_empty()
-        {
-            // It has nothing left to wait for.
-            return Ok(Transformed::yes(subquery.subquery.as_ref().clone()));
-        }
-        rewritten(node, |expr, inputs| match expr {
-            Expr::OuterReferenceColumn(ref field, ref column) => match values.get(column) {
-                Some(value) => Ok(Transformed::yes(typed(value, field))),
-                None => Ok(Transformed::no(expr)),
-            },
-            Expr::ScalarSubquery(subquery) => Ok(Transformed::yes(Expr::ScalarSubquery(within(subquery, inputs)?))),
-            Expr::Exists(mut exists) => {
-                exists.subquery = within(exists.subquery, inputs)?;
-                Ok(Transformed::yes(Expr::Exists(exists)))
-            }
-            Expr::InSubquery(mut of) => {
-                of.subquery = within(of.subquery, inputs)?;
-                Ok(Transformed::yes(Expr::InSubquery(of)))
-            }
-            other => Ok(Transformed::no(other)),
-        })
-    })?;
-    Ok(changed.data)
-}
-
-/// What is asked of the subquery's rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Kind {
-    /// The value of its only row.
-    Value,
-    Exists {
-        negated: bool,
-    },
-    /// Whether the first argument is among them.
-    In {
-        negated: bool,
-    },
-    /// All of them, as a list; NULL for none when the row outside is to be kept.
-    Rows {
-        keeps_all: bool,
-    },
-}
-
-fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, outer: Vec<(FieldRef, Column)>, state: &State) -> Expr {
-    let columns: Vec<Column> = outer.into_iter().map(|(_, column)| column).collect();
-    // First whether the row wants it at all.
-    let args: Vec<Expr> = [lit(WANTED)].into_iter().chain(operand).chain(columns.iter().cloned().map(Expr::Column)).collect();
-    let returned = |data_type| Field::new(CALL, data_type, true);
-    let returns = match kind {
-        // With what tells types apart that are one to Arrow.
-        Kind::Value => subquery.subquery.schema().field(0).as_ref().clone().with_name(CALL).with_nullable(true),
-        Kind::Exists { .. } | Kind::In { .. } => returned(DataType::Boolean),
-        Kind::Rows { .. } => {
-            let row = DataType::Struct(subquery.subquery.schema().as_arrow().fields().clone());
-            returned(DataType::List(Arc::new(Field::new_list_field(row, true))))
-        }
-    };
-    // Volatile, so that it stays where it is: joins and sorts cannot wait for it.
-    let signature = Signature::any(args.len(), Volatility::Volatile);
-    let function = Apply { kind, plan: subquery.subquery.clone(), columns, returns: Arc::new(returns), state: state.clone(), signature };
-    let function = AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf();
-    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args))
-}
-
-/// A subquery as a function of the columns around it.
-#[derive(Debug)]
-struct Apply {
-    kind: Kind,
-    plan: Arc<LogicalPlan>,
-    columns: Vec<Column>,
-    returns: FieldRef,
-    state: State,
-    signature: Signature,
-}
-
-impl PartialEq for Apply {
-    fn eq(&self, other: &Self) -> bool {
-        self.kind == other.kind && self.columns == other.columns && self.plan == other.plan
-    }
-}
-
-impl Eq for Apply {}
-
-impl Hash for Apply {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.kind.hash(state);
-        self.columns.hash(state);
-        self.plan.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for Apply {
-    fn name(&self) -> &str {
-        CALL
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(self.returns.data_type().clone())
-    }
-
-    fn return_field_from_args(&self, _: ReturnFieldArgs<'_>) -> Result<FieldRef> {
-        Ok(self.returns.clone())
-    }
-
-    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Err(DataFusionError::Internal("a subquery is run asynchronously".into()))
-    }
-}
-
-impl Apply {
-    fn answers(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
-        async move {
-            let gone = || DataFusionError::Internal("the session of this query is gone".into());
-            let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
-            // Only so do functions get the session's time zone and types.
-            session.mark_start_execution();
-            let arrays = args.args.iter().map(|a| a.to_array(args.number_rows)).collect::<Result<Vec<_>>>()?;
-            let (wanted, arrays) =
-                arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
-            let wanted = as_int32_array(wanted)?;
-            let is_same_each_time = !volatile_values::plan_varies(&self.plan)?;
-            if self.kind == Kind::Value
-                && is_same_each_time
-                && wanted.values().iter().all(|wanted| *wanted == WANTED)
-                && reads_catalog(&self.plan)?
-                && let Some(values) = joined_subqueries::values(&session, &self.plan, &outer_references(&self.plan)?, arrays).await?
-            {
-                return Ok(ColumnarValue::Array(cast(&values, self.returns.data_type())?));
-            }
-            let mut known: HashMap<Vec<ScalarValue>, ScalarValue> = HashMap::new();
-            let mut runs: Option<SubqueryRuns> = None;
-            let mut out = Vec::with_capacity(args.number_rows);
-            for row in 0..args.number_rows {
-                if wanted.value(row) != WANTED {
-                    out.push(ScalarValue::try_from(self.returns.data_type())?);
-                    continue;
-                }
-                let given = arrays.iter().map(|a| ScalarValue::try_from_array(a, row)).collect::<Result<Vec<_>>>()?;
-                let answer = match known.get(&given) {
-                    Some(answer) => answer.clone(),
-                    None => {
-                        if is_same_each_time && known.len() == PLANNED_RUNS {
-                            runs = self.runs(&session, self.outer(&given)).await;
-                        }
-                        let answer = self.answer(&session, &given, runs.as_ref()).await?;
-                        if is_same_each_time {
-                            known.insert(given, answer.clone());
-                        }
-                        answer
-                    }
-                };
-                out.push(answer);
-            }
-            if out.is_empty() {
-                return Ok(ColumnarValue::Array(new_empty_array(self.returns.data_type())));
-            }
-            Ok(ColumnarValue::Array(ScalarValue::iter_to_array(out)?))
-        }
-        .boxed()
-    }
-}
-
-impl AsyncScalarUDFImpl for Apply {
-    fn invoke_async_with_args<'s, 'f>(&'s self, args: ScalarFunctionArgs) -> BoxFuture<'f, Result<ColumnarValue>>
-    where
-        's: 'f,
-    {
-        self.answers(args)
-    }
-}
-
-impl Apply {
-    fn rows(&self, batches: &[RecordBatch], keeps_all: bool) -> Result<ScalarValue> {
-        let DataType::List(item) = self.returns.data_type() else { return Err(DataFusionError::Internal("rows are a list".into())) };
-        let DataType::Struct(fields) = item.data_type() else { return Err(DataFusionError::Internal("a row is a struct".into())) };
-        if keeps_all && batches.iter().all(|b| b.num_rows() == 0) {
-            return ScalarValue::try_from(self.returns.data_type());
-        }
-        let mut columns = vec![];
-        for (i, field) in fields.iter().enumerate() {
-            let parts = batches.iter().map(|b| cast(b.column(i), field.data_type())).collect::<std::result::Result<Vec<_>, _>>()?;
-            let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-            columns.push(if parts.is_empty() { new_empty_array(field.data_type()) } else { concat(&parts)? });
-        }
-        let rows = columns.first().map_or(0, |c| c.len());
-        let rows_of = StructArray::try_new(fields.clone(), columns, None)?;
-        let list = ListArray::try_new(item.clone(), OffsetBuffer::from_lengths([rows]), Arc::new(rows_of), None)?;
-        Ok(ScalarValue::List(Arc::new(list)))
-    }
-
-    /// The values of the query around it; before them there may be what IN looks for.
-    fn outer<'v>(&self, given: &'v [ScalarValue]) -> &'v [ScalarValue] {
-        &given[given.len() - self.columns.len()..]
-    }
-
-    /// The subquery with constants in the places of the columns around it, its types resolved.
-    fn with_constants(&self, session: &SessionState, constants: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
-        let values = self.columns.iter().cloned().zip(constants).collect();
-        let mut plan = apply(substituted(self.plan.as_ref().clone(), &values)?, &self.state)?;
-        if matches!(self.kind, Kind::Exists { .. }) {
-            plan = LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?;
-        }
-        analyzed(session, plan, &self.state)
-    }
-
-    /// A plan for whatever values there are; `None` if there is none. What is wrong with the subquery, a run that is planned tells.
-    async fn runs(&self, session: &SessionState, outer: &[ScalarValue]) -> Option<SubqueryRuns> {
-        // What tells types apart that are one to Arrow, kept operators do not know of a constant.
-        let is_plain = |(field, _): &(FieldRef, Column)| match SqlType::of_field(field) {
-            Some(SqlType::Varchar(_)) => true,
-            ty => ty == SqlType::of_arrow(field.data_type()),
-        };
-        if outer.iter().any(ScalarValue::is_null) || !outer_references(&self.plan).ok()?.iter().all(is_plain) {
-            return None;
-        }
-        let open = outer.iter().enumerate().map(|(number, value)| open_constant(format!("${number}"), value));
-        let open = open.collect::<Result<Vec<_>>>().ok()?;
-        let plan = self.with_constants(session, open.into_iter()).ok()?;
-        match Box::pin(SubqueryRuns::of(plan, outer, session)).await {
-            Ok(runs) => runs,
-            Err(error) => {
-                tracing::debug!(%error, "a subquery is planned for each run");
-                None
-            }
-        }
-    }
-
-    /// How the subquery runs for these values.
-    async fn operators(
-        &self,
-        session: &SessionState,
-        outer: &[ScalarValue],
-        runs: Option<&SubqueryRuns>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        if let Some(runs) = runs.filter(|_| !outer.iter().any(ScalarValue::is_null)) {
-            match runs.run(outer).await {
-                Ok(Some(operators)) => return Ok(operators),
-                Ok(None) => {}
-                Err(error) if cancel::check().is_err() => return Err(error),
-                Err(error) => tracing::warn!(%error, "a subquery's operators cannot run again: they are made anew"),
-            }
-        }
-        let plan = self.with_constants(session, outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
-        Ok(physical_plan(session, &plan, &self.state).await?.0)
-    }
-
-    async fn answer(&self, session: &SessionState, given: &[ScalarValue], runs: Option<&SubqueryRuns>) -> Result<ScalarValue> {
-        let physical = self.operators(session, self.outer(given), runs).await?;
-        let batches = collect(physical, task_context(session)).await?;
-        let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
-        match self.kind {
-            Kind::Exists { negated } => Ok(ScalarValue::Boolean(Some((rows > 0) != negated))),
-            Kind::In { negated } => {
-                let operand = &given[0];
-                let mut unknown = operand.is_null() && rows > 0;
-                let sought = as_compared(&operand.to_array()?)?;
-                for array in batches.iter().map(|b| b.column(0)) {
-                    let array = as_compared(&cast(array, &operand.data_type())?)?;
-                    unknown |= array.null_count() > 0;
-                    let compare = make_comparator(&array, &sought, SortOptions::default())?;
-                    if !operand.is_null() && (0..array.len()).any(|row| compare(row, 0).is_eq()) {
-                        return Ok(ScalarValue::Boolean(Some(!negated)));
-                    }
-                }
-                Ok(ScalarValue::Boolean((!unknown).then_some(negated)))
-            }
-            Kind::Rows { keeps_all } => self.rows(&batches, keeps_all),
-            Kind::Value if rows > 1 => {
-                Err(sql_error(SqlError::new("21000", "more than one row returned by a subquery used as an expression")))
-            }
-            Kind::Value => match batches.iter().find(|b| b.num_rows() > 0) {
-                Some(batch) => ScalarValue::try_from_array(&cast(batch.column(0), self.returns.data_type())?, 0),
-                None => ScalarValue::try_from(self.returns.data_type()),
-            },
-        }
-    }
 }

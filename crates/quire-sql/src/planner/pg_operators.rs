@@ -322,6 +322,12 @@ fn narrowed(side: Side) -> Side {
             Ok(value) => Side::of(Expr::Literal(ScalarValue::Int32(Some(value)), None), DataType::Int32),
             Err(_) => side,
         },
+        Expr::Negative(inner) => match narrowed(Side::of(inner.as_ref().clone(), DataType::Int64)).expr {
+            Expr::Literal(ScalarValue::Int32(Some(value)), None) if value != i32::MIN && side.ty == DataType::Int64 => {
+                Side::of(Expr::Literal(ScalarValue::Int32(Some(-value)), None), DataType::Int32)
+            }
+            _ => side,
+        },
         Expr::Cast(cast) if cast.field.data_type() == &DataType::Int32 => match cast.expr.as_ref() {
             Expr::Literal(ScalarValue::Int64(Some(value)), None) => match i32::try_from(*value) {
                 Ok(value) => Side::of(Expr::Literal(ScalarValue::Int32(Some(value)), None), DataType::Int32),

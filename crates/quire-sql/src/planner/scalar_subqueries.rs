@@ -16,6 +16,7 @@ use quire_optimizer::contains_expression;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
+use crate::planner::column_origins::table_column;
 use crate::planner::node_expressions::rewritten;
 
 /// What the value is called within the subquery: by its own name it might be taken for the column that a condition pulls out of it.
@@ -64,9 +65,11 @@ fn is_to_be_cut(subquery: &Subquery) -> bool {
     let may_have_several = is_correlated && seems_to_have_several && !is_aggregated(plan);
     // An outer join may become an inner one, whose columns are never NULL again.
     let joins_outside = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Join(join) if join.join_type.is_outer()));
-    let seems_never_null =
-        plan.schema().fields().first().is_some_and(|field| !field.is_nullable()) || plan.exists(joins_outside).unwrap_or(true);
-    may_have_several || (seems_never_null && !has_a_row(plan))
+    // And what is computed may become a constant.
+    let stays_nullable = plan.schema().fields().first().is_some_and(|field| field.is_nullable())
+        && table_column(plan, 0).is_some()
+        && !plan.exists(joins_outside).unwrap_or(true);
+    may_have_several || !(stays_nullable || has_a_row(plan))
 }
 
 /// Whether something is compared with a column of the query around it that is of another type. The planner converts it, and does not know then

@@ -16,7 +16,7 @@ use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::joins_by_row;
-use crate::planner::node_expressions::subquery_of;
+use crate::planner::node_expressions::{lasting_columns, subquery_of};
 use crate::planner::per_row_subqueries::{State, lateral_subquery, outer_references};
 
 /// What the columns are called that a sort is by.
@@ -114,10 +114,14 @@ impl Below {
 /// A plan with the names that its columns had, without any that came below.
 fn named_as(plan: LogicalPlan, given: &DFSchemaRef, made: impl Iterator<Item = usize>) -> Result<LogicalPlan> {
     let own = plan.schema().columns();
-    let columns = given.columns().into_iter().zip(made).map(|(column, at)| match own[at] == column {
-        true => Expr::Column(column),
-        false => Expr::Column(own[at].clone()).alias_qualified(column.relation, column.name),
-    });
+    // The number of a grouping set is gone when `grouping()` has been planned.
+    let columns =
+        given.columns().into_iter().zip(made).filter(|(column, _)| column.name != Aggregate::INTERNAL_GROUPING_ID).map(|(column, at)| {
+            match own[at] == column {
+                true => Expr::Column(column),
+                false => Expr::Column(own[at].clone()).alias_qualified(column.relation, column.name),
+            }
+        });
     let columns: Vec<Expr> = columns.collect();
     LogicalPlanBuilder::from(plan).project(columns)?.build()
 }
@@ -154,7 +158,7 @@ fn windows(window: Window) -> Result<LogicalPlan> {
 }
 
 fn by_columns(sort: Sort) -> Result<LogicalPlan> {
-    let given: Vec<Expr> = sort.input.schema().columns().into_iter().map(Expr::Column).collect();
+    let given: Vec<Expr> = lasting_columns(sort.input.schema()).map(Expr::Column).collect();
     let mut columns = given.clone();
     let mut keys = vec![];
     for key in sort.expr {

@@ -19,13 +19,14 @@ use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
 use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, Union, Values, cast};
 use quire_functions::functions::is_exact;
 use quire_optimizer::{contains_node, has_expression};
+use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::exact_operands;
 use crate::planner::node_expressions::rewritten;
 
 /// Functions that give one of their arguments.
-const CHOOSING: [&str; 3] = ["coalesce", "greatest", "least"];
+pub(super) const CHOOSING: [&str; 3] = ["coalesce", "greatest", "least"];
 
 /// The plan with casts to such types. Types are not resolved in it yet.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -121,6 +122,23 @@ fn schema_of(node: &LogicalPlan) -> DFSchemaRef {
 /// The type at which values meet where the planner has another idea of it, or none.
 pub(super) fn met(types: &[DataType]) -> Option<DataType> {
     moment(types).or_else(|| double(types)).or_else(|| exact_operands::number(types))
+}
+
+/// The type in which numbers, or moments, of two types are compared without loss. `None` of any others.
+pub(super) fn compared_as(types: [&DataType; 2]) -> Option<SqlType> {
+    let all = |test: fn(&DataType) -> bool| types.into_iter().all(test);
+    let any = |test: fn(&DataType) -> bool| types.into_iter().any(test);
+    if types[0] == types[1] {
+        None
+    } else if all(DataType::is_integer) {
+        Some(SqlType::Int8)
+    } else if all(|ty| ty.is_numeric() || is_exact(ty)) {
+        Some(if any(DataType::is_floating) { SqlType::Float8 } else { SqlType::NUMERIC })
+    } else if all(|ty| matches!(ty, DataType::Date32 | DataType::Timestamp(..))) {
+        Some(if any(|ty| matches!(ty, DataType::Timestamp(_, Some(_)))) { SqlType::Timestamptz } else { SqlType::Timestamp })
+    } else {
+        None
+    }
 }
 
 /// Real, if one of some reals and numerics is chosen. An operator meets them as double precision.

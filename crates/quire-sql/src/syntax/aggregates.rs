@@ -186,7 +186,7 @@ fn in_order(call: &Function) -> Result<Option<Expr>, SqlError> {
         // NULL between them is nothing between them.
         let is_null = matches!(between, Expr::Value(constant) if constant.value == Value::Null);
         joined.push(if is_null { Expr::Value(Value::SingleQuotedString(String::new()).into()) } else { between.clone() });
-        return Ok(Some(ast::call("array_to_string", joined)));
+        return Ok(Some(ast::call("quire_joined", joined)));
     }
     if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) {
         return Err(SqlError::unsupported("string_agg(DISTINCT …) with a delimiter that is not a constant"));

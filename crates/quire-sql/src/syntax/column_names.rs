@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectNamePart, OrderBy, OrderByKind, Query,
-    Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef, TrimWhereField, Value,
+    Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins, TrimWhereField, Value,
 };
 
 use quire_functions::functions::{AS_JSON, AS_JSONB};
@@ -176,7 +176,14 @@ pub(crate) fn mark_namesakes(select: &mut Select) {
 /// The columns of a query in FROM by their names, as far as its text tells them.
 pub(crate) fn derived_names(body: &SetExpr) -> Option<Vec<String>> {
     match body {
-        SetExpr::Select(select) => select.projection.iter().map(item_name).collect(),
+        SetExpr::Select(select) => match (select.projection.as_slice(), select.from.as_slice()) {
+            ([SelectItem::Wildcard(_)], [TableWithJoins { relation: TableFactor::Derived { subquery, alias, .. }, joins }])
+                if joins.is_empty() && alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
+            {
+                derived_names(&subquery.body)
+            }
+            (items, _) => items.iter().map(item_name).collect(),
+        },
         SetExpr::Query(query) => derived_names(&query.body),
         SetExpr::SetOperation { left, .. } => derived_names(left),
         SetExpr::Values(values) => Some((1..=values.rows.first()?.len()).map(|i| format!("column{i}")).collect()),

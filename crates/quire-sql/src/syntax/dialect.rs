@@ -62,7 +62,10 @@ macro_rules! dialect {
             }
 
             fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-                plain_name(parser).or_else(|| prefix_operation(parser)).or_else(|| query_as_value(parser))
+                plain_name(parser)
+                    .or_else(|| prefix_operation(parser))
+                    .or_else(|| quantified_query(parser))
+                    .or_else(|| query_as_value(parser))
             }
 
             /// What fails to be read behind another word is read again with that word as a name, and so twice for each such word around it.
@@ -213,6 +216,20 @@ fn query_as_value(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         let query = parser.parse_query()?;
         parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))
     })
+}
+
+/// `x = ANY ((SELECT 1) UNION SELECT 2)`: likewise, where the parser has read the outer parenthesis and will look for its end.
+fn quantified_query(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    if parser.peek_token_ref().token != Token::LParen {
+        return None;
+    }
+    let mut read = (0..parser.index()).rev().map(|at| &parser.token_at(at).token).filter(|token| !matches!(token, Token::Whitespace(_)));
+    let is_quantified = *read.next()? == Token::LParen && matches!(keyword(read.next()?), K::ANY | K::ALL | K::SOME);
+    // `UNION ALL ((…) …)` and `SELECT ALL ((…) …)` have no operator before them.
+    let is_compared = is_quantified && !matches!(keyword(read.next()?), K::UNION | K::INTERSECT | K::EXCEPT | K::SELECT);
+    let is_query = is_compared && continues_query(behind_parentheses(ahead(parser).skip(1))?);
+    is_query.then(|| parser.parse_query().map(Expr::Subquery))
 }
 
 /// `x IN ((SELECT 1), 2)`: the parser takes a list that begins with a subquery for that subquery.

@@ -3,15 +3,19 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, GroupByExpr, OrderBy, OrderByExpr, OrderByKind, Query, Select, SelectItem, SetExpr};
+use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_walk::{Visit, visit_expressions};
 
 use crate::SqlError;
 use crate::syntax::ambiguous_names::is_same;
 use crate::syntax::ast::{call, number};
-use crate::syntax::casts::{cast_parts, integer_literal};
+use crate::syntax::casts::integer_literal;
 use crate::syntax::column_names::{is_column, item_name, marked, parts};
 use crate::syntax::expressions::{binary, both, nested, taken};
 use crate::syntax::identifiers::fold;
+
+/// Parts of a CUBE, as in PostgreSQL.
+const CUBE_PARTS_MAX: usize = 12;
 
 /// The item that a position means, as ORDER BY counts them.
 enum At<'a> {
@@ -154,6 +158,7 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
             sets.iter_mut().flatten().try_for_each(|key| in_set(key, &select.projection))?;
         }
         rolled_up_once(key);
+        without_signs(key)?;
     }
     let flat = |key: Expr| match key {
         Expr::Tuple(parts) if !parts.is_empty() => parts,
@@ -166,17 +171,37 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
-    let is_call = |expr: &Expr| match expr {
-        Expr::Function(_) if cast_parts(expr).is_none() => ControlFlow::Break(()),
+    let is_aggregate = |expr: &Expr| match expr {
+        Expr::Function(call) if ["count", "sum", "min", "max", "avg"].contains(&call.name.to_string().to_lowercase().as_str()) => {
+            ControlFlow::Break(())
+        }
         _ => ControlFlow::Continue(()),
     };
     let may_lack_one =
-        |having: &Expr| visit_expressions(having, is_subquery).is_break() || visit_expressions(having, is_call).is_continue();
+        |having: &Expr| visit_expressions(having, is_subquery).is_break() || visit_expressions(having, is_aggregate).is_continue();
     if keys.is_empty()
         && let Some(having) = select.having.as_mut().filter(|having| may_lack_one(having))
     {
         let counted = binary(call("count", vec![number(1)]), ast::BinaryOperator::GtEq, number(0));
         *having = both(nested(taken(having)), counted);
+    }
+    Ok(())
+}
+
+/// Minus signs are a part of a number: it is a position still, or no key at all. A parameter's value, which stands nowhere, is neither.
+fn without_signs(key: &mut Expr) -> Result<(), SqlError> {
+    let (mut inner, mut has_sign) = (&*key, false);
+    while let Expr::Nested(next) | Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr: next } = inner {
+        has_sign |= matches!(inner, Expr::UnaryOp { .. });
+        inner = next;
+    }
+    if !has_sign || !matches!(inner, Expr::Value(value) if matches!(value.value, ast::Value::Number(..)) && value.span != Span::empty()) {
+        return Ok(());
+    }
+    match integer_literal(key) {
+        Some(position @ 1..) => *key = number(position.into()),
+        Some(position) => return Err(SqlError::new("42P10", format!("GROUP BY position {position} is not in select list"))),
+        None => return Err(SqlError::syntax("non-integer constant in GROUP BY")),
     }
     Ok(())
 }
@@ -192,10 +217,11 @@ fn in_set(key: &mut Expr, items: &[SelectItem]) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// `ROLLUP (s, s)` and `ROLLUP (x, (y, z))` as their grouping sets, each with what it says twice only once: the planner would take the columns of a
+/// `ROLLUP (s, s)` and `ROLLUP (x, (y, z))` and CUBE likewise, as their grouping sets, each with what it says twice only once: the planner would take the columns of a
 /// set for different ones, and knows no lists in ROLLUP.
 fn rolled_up_once(key: &mut Expr) {
-    let Expr::Rollup(parts) = key else { return };
+    let is_cube = matches!(key, Expr::Cube(_));
+    let (Expr::Rollup(parts) | Expr::Cube(parts)) = key else { return };
     let without_repeated = |parts: &[Vec<Expr>]| {
         let mut once: Vec<Expr> = vec![];
         for part in parts.iter().flatten() {
@@ -206,9 +232,15 @@ fn rolled_up_once(key: &mut Expr) {
         once
     };
     let is_plain = parts.iter().all(|part| part.len() == 1) && without_repeated(parts).len() == parts.len();
-    if !is_plain {
-        *key = Expr::GroupingSets((0..=parts.len()).rev().map(|count| without_repeated(&parts[..count])).collect());
+    if is_plain || is_cube && parts.len() > CUBE_PARTS_MAX {
+        return;
     }
+    let chosen =
+        |bits: usize| parts.iter().enumerate().filter(|(at, _)| bits & 1 << at != 0).map(|(_, part)| part.clone()).collect::<Vec<_>>();
+    *key = Expr::GroupingSets(match is_cube {
+        true => (0..1 << parts.len()).rev().map(|bits| without_repeated(&chosen(bits))).collect(),
+        false => (0..=parts.len()).rev().map(|count| without_repeated(&parts[..count])).collect(),
+    });
 }
 
 /// `GROUP BY ()` makes one group of all rows, and beside other keys it says nothing.

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_functions::functions::CAST;
 
-use crate::syntax::ast::call;
+use crate::syntax::ast::{call, has_subquery};
 use crate::syntax::column_names::name_apart;
 use crate::syntax::expressions::{case, null, taken};
 use crate::syntax::mentioned_columns::names_column;
@@ -58,7 +58,7 @@ pub(super) fn whether_among(items: Vec<Expr>, rows: Box<Query>, negated: bool) -
 }
 
 /// `x NOT IN (1, NULL)` as `x NOT IN (1) AND x <> NULL`, and `x IN (1, y)` as `x IN (1) OR x = y`: of two lists the planner takes what the one has
-/// off the other, and NULL, or a column, for a value that is not there; and CASE may be a constant to it.
+/// off the other, and NULL, or a column, for a value that is not there; CASE may be a constant to it, and a list of one subquery that subquery's rows.
 pub(super) fn among_constants(expr: &mut Expr) {
     if let Some(equal) = row_in_list(expr) {
         *expr = equal;
@@ -66,7 +66,7 @@ pub(super) fn among_constants(expr: &mut Expr) {
     }
     let Expr::InList { expr: value, list, negated } = expr else { return };
     let negated = *negated;
-    let is_apart = |item: &Expr| (negated && is_null(item)) || names_column(item);
+    let is_apart = |item: &Expr| (negated && is_null(item)) || names_column(item) || has_subquery(item);
     let (apart, others): (Vec<Expr>, Vec<Expr>) = std::mem::take(list).into_iter().partition(is_apart);
     if apart.is_empty() {
         *list = others;

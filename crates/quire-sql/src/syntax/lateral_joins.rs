@@ -8,6 +8,10 @@ use crate::syntax::outer_columns;
 use crate::syntax::set_returning::is_constant_value;
 
 pub(crate) fn with_those_before(select: &mut Select) {
+    for at in 1..select.from.len() {
+        let (before, rest) = select.from.split_at_mut(at);
+        in_parentheses(&mut rest[0], before);
+    }
     let reads_back: Vec<bool> = select.from.iter().enumerate().map(|(at, item)| at > 0 && may_read(item, &select.from[..at])).collect();
     let Some(last) = reads_back.iter().rposition(|reads| *reads) else { return };
     let mut items = select.from.drain(..=last).collect::<Vec<_>>().into_iter();
@@ -24,17 +28,35 @@ pub(crate) fn with_those_before(select: &mut Select) {
     select.from.insert(0, all);
 }
 
+/// `t, u FULL JOIN v ON … JOIN LATERAL (… t …)` as `t, (u FULL JOIN v ON …) JOIN LATERAL (…)`.
+fn in_parentheses(item: &mut TableWithJoins, before: &[TableWithJoins]) {
+    let Some(last) = item.joins.iter().rposition(|join| !keeps_its_meaning(join)) else { return };
+    if item.joins[last + 1..].iter().any(|join| reads(join, before)) {
+        let first = TableWithJoins { relation: item.relation.clone(), joins: item.joins.drain(..=last).collect() };
+        item.relation = TableFactor::NestedJoin { table_with_joins: Box::new(first), alias: None };
+    }
+}
+
 fn may_read(item: &TableWithJoins, before: &[TableWithJoins]) -> bool {
-    let is_lateral = |relation: &TableFactor| match relation {
+    let reads_them = is_lateral(&item.relation) || item.joins.iter().any(|join| reads(join, before));
+    reads_them && !item.joins.is_empty() && item.joins.iter().all(keeps_its_meaning)
+}
+
+fn reads(join: &Join, before: &[TableWithJoins]) -> bool {
+    is_lateral(&join.relation) && outer_columns::names_any(&join.relation, before)
+}
+
+fn is_lateral(relation: &TableFactor) -> bool {
+    match relation {
         TableFactor::Derived { lateral, .. } => *lateral,
         TableFactor::UNNEST { array_exprs, .. } => !array_exprs.iter().all(is_constant_value),
         _ => false,
-    };
-    let reads_them = |join: &Join| is_lateral(&join.relation) && outer_columns::names_any(&join.relation, before);
-    let keeps_its_meaning = |join: &Join| {
-        use JoinOperator::{CrossJoin, Inner, Left, LeftOuter};
-        matches!(join.join_operator, JoinOperator::Join(_) | Inner(_) | Left(_) | LeftOuter(_) | CrossJoin(_))
-            && matches!(constraint(&join.join_operator), Some(JoinConstraint::On(_) | JoinConstraint::None))
-    };
-    (is_lateral(&item.relation) || item.joins.iter().any(reads_them)) && !item.joins.is_empty() && item.joins.iter().all(keeps_its_meaning)
+    }
+}
+
+/// Whether a join gives the same with more relations on its left side.
+fn keeps_its_meaning(join: &Join) -> bool {
+    use JoinOperator::{CrossJoin, Inner, Left, LeftOuter};
+    matches!(join.join_operator, JoinOperator::Join(_) | Inner(_) | Left(_) | LeftOuter(_) | CrossJoin(_))
+        && matches!(constraint(&join.join_operator), Some(JoinConstraint::On(_) | JoinConstraint::None))
 }

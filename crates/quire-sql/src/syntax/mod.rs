@@ -50,6 +50,7 @@ pub(crate) mod own_database;
 pub(crate) mod parse;
 pub(crate) mod pg_statement;
 pub(crate) mod planner_form;
+mod quantified_subqueries;
 pub(crate) mod queries;
 mod quoted_counts;
 pub(crate) mod reader;

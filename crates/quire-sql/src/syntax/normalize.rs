@@ -26,8 +26,8 @@ use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
     aggregates, array_forms, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows, names_beside_rows,
-    operator_forms, outer_columns, queries, quoted_counts, recursive_cte, session_calls, set_returning, subquery_keys, user_calls,
-    values_types,
+    operator_forms, outer_columns, quantified_subqueries, queries, quoted_counts, recursive_cte, session_calls, set_returning,
+    subquery_keys, user_calls, values_types,
 };
 use crate::values::Home;
 
@@ -74,6 +74,9 @@ impl VisitorMut for Rewriter {
     type Break = SqlError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
+        if self.within > 0 {
+            outer_columns::as_computed(query);
+        }
         sorted_namesakes::tell_apart(query);
         with_ties(query);
         if self.within > 0 {
@@ -144,6 +147,13 @@ impl VisitorMut for Rewriter {
             operator_forms::unqualify(op);
         }
         balance(expr);
+        match expr {
+            // There a set operation gets its types before anything is planned by them.
+            Expr::Subquery(subquery) if matches!(innermost(subquery), SetExpr::SetOperation { .. }) => as_relation(subquery),
+            // The planner asks for the expression that IN compares with.
+            Expr::InSubquery { subquery, .. } if matches!(innermost(subquery), SetExpr::Values(_)) => as_relation(subquery),
+            _ => {}
+        }
         match has_a_column(expr).and_then(|()| function_forms::distinct_rows(expr)) {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => ControlFlow::Break(error),
@@ -156,7 +166,7 @@ impl VisitorMut for Rewriter {
         operator_forms::match_own_patterns(expr);
         self.calls_users |= matches!(&*expr, Expr::Function(call) if user_calls::called(&call.name).is_some());
         self.needs_operators |= array_forms::needs_operator(expr);
-        if let Err(error) = expression(expr) {
+        if let Err(error) = expression(expr, self.relations.len() <= 1) {
             return ControlFlow::Break(error);
         }
         type_items(expr);
@@ -333,6 +343,20 @@ fn has_a_column(expr: &Expr) -> Result<(), SqlError> {
     }
 }
 
+/// What a query is within all its parentheses.
+fn innermost(query: &Query) -> &SetExpr {
+    match query.body.as_ref() {
+        SetExpr::Query(query) => innermost(query),
+        body => body,
+    }
+}
+
+/// `SELECT * FROM (query)`
+fn as_relation(query: &mut Query) {
+    let rows = queries::derived(queries::take(query), Ident::with_quote('"', "quire:set"), vec![]);
+    *query = *queries::select(vec![queries::all_columns()], vec![rows], None);
+}
+
 /// `EXISTS (SELECT * …)` asks for no column: of two with one name the planner's join might read the wrong one.
 fn selects_nothing(subquery: &mut Query) {
     let SetExpr::Select(select) = subquery.body.as_mut() else { return };
@@ -355,7 +379,8 @@ fn is_constant(expr: &Expr) -> bool {
     }
 }
 
-fn expression(expr: &mut Expr) -> Result<(), SqlError> {
+/// `is_outermost` where it is in no subquery.
+fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
     match expr {
         Expr::Function(Function { over: Some(WindowType::WindowSpec(spec)), .. }) => frame_offsets(spec)?,
         Expr::BinaryOp { left, op: BinaryOperator::And | BinaryOperator::Or, right } => {
@@ -477,15 +502,7 @@ fn expression(expr: &mut Expr) -> Result<(), SqlError> {
                 }
             }
         }
-        Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
-            if let Expr::Subquery(query) = right.as_mut()
-                && (!function_forms::is_comparison(compare_op) || !name_item(query))
-            {
-                let rows = operator_forms::array_of_rows(*queries::take(query));
-                let (value, op) = (taken(left), compare_op.clone());
-                *expr = function_forms::quantified(value, &op, rows, matches!(expr, Expr::AnyOp { .. }));
-            }
-        }
+        Expr::AnyOp { .. } | Expr::AllOp { .. } => quantified_subqueries::rewrite(expr, is_outermost),
         _ => {}
     }
     Ok(())
@@ -618,23 +635,4 @@ fn without_exponent(number: &str) -> Option<String> {
         format!("{}.{}", &digits[..point as usize], &digits[point as usize..])
     };
     (plain.len() <= DIGITS_MAX + 2).then_some(plain)
-}
-
-/// A column that a plain select asks for gets a name for `x > ANY (SELECT …)`: the planner joins both sides, and would take a column of the same name in
-/// both for one. Of other selects it would not take conditions out that depend on the row around: those become arrays.
-fn name_item(query: &mut Query) -> bool {
-    let is_plain = query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
-    let SetExpr::Select(select) = query.body.as_mut() else { return false };
-    let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty()) || select.having.is_some();
-    if !is_plain || is_grouped || select.distinct.is_some() || select.from.is_empty() {
-        return false;
-    }
-    let [SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }] = select.projection.as_mut_slice() else { return false };
-    // An aggregate, for one, has a row of no rows, too, and conditions cannot be taken out of that.
-    if !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
-        return false;
-    }
-    let expr = taken(expr);
-    select.projection = vec![SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', "quire:item") }];
-    true
 }

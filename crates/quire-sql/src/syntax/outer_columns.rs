@@ -6,13 +6,15 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, OrderBy, OrderByKind, Query, Select, SetExpr, TableAlias, TableFactor, TableWithJoins, Visitor,
+    BinaryOperator, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Visitor,
 };
 use quire_walk::{Visit, visit_expressions};
 
-use crate::syntax::expressions::{case, null, taken};
+use crate::syntax::column_names::{parts, sorted_columns};
+use crate::syntax::expressions::{case, nested, null, taken};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::fold;
+use crate::syntax::queries;
 
 /// The schema that stands before such names.
 const OUTER: &str = "quire:outer";
@@ -79,6 +81,35 @@ pub(crate) fn name(expr: &mut Expr, relations: &[Vec<Called>]) {
         schema.span = relation.span;
         parts.insert(0, schema);
     }
+}
+
+/// `LATERAL (SELECT t.x FROM u ORDER BY u.x)`: a column from outside is a result like one that is computed, which has to be told from its namesake.
+pub(crate) fn as_computed(query: &mut Query) {
+    let sorted = sorted_columns(query);
+    let SetExpr::Select(select) = query.body.as_mut() else { return };
+    let own = relations(select);
+    for item in &mut select.projection {
+        if let SelectItem::UnnamedExpr(expr) = item
+            && let [relation, name] = parts(expr).as_slice()
+            && sorted.contains(name)
+            && !own.iter().any(|called| called.name == *relation)
+        {
+            *item = queries::item(nested(taken(expr)), name.clone());
+        }
+    }
+}
+
+/// Whether a column is of the only relation of a select, as far as its name tells.
+pub(crate) fn is_of_only_table(column: &Expr, select: &Select) -> bool {
+    let ([TableWithJoins { relation: TableFactor::Table { .. }, joins }], own) = (select.from.as_slice(), relations(select)) else {
+        return false;
+    };
+    joins.is_empty()
+        && match parts(column).as_slice() {
+            [] => false,
+            [_] => true,
+            [.., relation, _] => own.iter().any(|called| called.name == *relation),
+        }
 }
 
 /// `SELECT name FROM team ORDER BY (SELECT count(*) FROM member WHERE member.team = team.id)`: the planner sorts by columns of FROM that are no results

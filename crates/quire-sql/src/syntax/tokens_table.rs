@@ -29,7 +29,7 @@ fn begins_query(before: &[TokenWithSpan]) -> bool {
         _ if last.token == Token::LParen || is_set_operator(Some(last)) => true,
         // Behind WITH's queries, a list of columns, or EXPLAIN's options.
         _ if last.token == Token::RParen => {
-            matches!(first, K::WITH | K::INSERT | K::EXPLAIN | K::CREATE) || is(before.first(), &Token::LParen)
+            matches!(first, K::WITH | K::INSERT | K::EXPLAIN | K::CREATE | K::SELECT) || is(before.first(), &Token::LParen)
         }
         K::ALL | K::DISTINCT => is_set_operator(earlier.last()),
         K::AS => matches!(first, K::CREATE | K::PREPARE) && !earlier.iter().any(|token| keyword(Some(token)) == K::AS),
@@ -55,6 +55,7 @@ mod tests {
     fn it_is_a_select_where_a_query_stands() {
         check("TABLE t UNION ALL TABLE u", "SELECT * FROM t UNION ALL SELECT * FROM u");
         check("WITH x AS (TABLE t) TABLE x", "WITH x AS (SELECT * FROM t) SELECT * FROM x");
+        check("SELECT (WITH x AS (SELECT 1) TABLE x)", "SELECT (WITH x AS (SELECT 1) SELECT * FROM x)");
         check("INSERT INTO s.t TABLE u", "INSERT INTO s.t SELECT * FROM u");
         check("CREATE TABLE t AS TABLE u", "CREATE TABLE t AS SELECT * FROM u");
         check("SELECT 1 AS table FROM t", "SELECT 1 AS table FROM t");

@@ -1,0 +1,387 @@
+//! A correlated subquery as an asynchronous function of the columns around it: it puts their values into the subquery's plan and runs that, once
+//! for each distinct set of them, or for each row where the subquery calls what differs from call to call. After a few runs there is one plan for
+//! those that follow ([`SubqueryRuns`]). Which subqueries become such calls is decided in `per_row_subqueries`.
+
+use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, ListArray, StructArray, make_comparator, new_empty_array};
+use arrow::buffer::OffsetBuffer;
+use arrow::compute::{SortOptions, cast, concat};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use arrow::record_batch::RecordBatch;
+use datafusion::common::cast::as_int32_array;
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, DFSchemaRef, Result, ScalarValue};
+use datafusion::error::DataFusionError;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
+use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
+use datafusion::logical_expr::logical_plan::Subquery;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility, lit,
+};
+use datafusion::physical_plan::{ExecutionPlan, collect};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quire_functions::functions::{as_compared, home_of, sql_error};
+use quire_kit::cancel;
+use quire_optimizer::open_constant;
+use quire_types::SqlType;
+use quire_walk::Walk;
+
+use crate::SqlError;
+use crate::execution::task_context::task_context;
+use crate::planner::node_expressions::rewritten;
+use crate::planner::per_row_subqueries::{State, analyzed, apply, holds, of_optimized, outer_references, physical_plan, reads_catalog};
+use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
+use crate::planner::{joined_subqueries, type_coercion, volatile_values};
+use crate::values::cast_to;
+
+/// The function that runs a subquery.
+pub(super) const CALL: &str = "quire_apply";
+
+/// For more distinct sets of outer values a subquery is planned once for all of them.
+const PLANNED_RUNS: usize = 3;
+
+/// Plans that are kept for their values: some ten kilobytes each.
+const OPTIMIZED_MAX: usize = 256;
+
+/// Whether a row wants a call. Numbers, as the planner makes AND and OR of a CASE that gives booleans, and they look at all conditions.
+pub(super) const WANTED: i32 = 1;
+pub(super) const UNWANTED: i32 = 0;
+
+/// What stands for a column of the query around a subquery, with its type by SQL: a json is a text otherwise.
+fn typed(value: &Expr, field: &FieldRef) -> Expr {
+    match value {
+        Expr::Literal(value, _) => Expr::Literal(value.clone(), Some(FieldMetadata::from(field.as_ref()))),
+        Expr::Placeholder(Placeholder { id, field: Some(own) }) => {
+            let metadata = field.metadata().clone().into_iter().chain(own.metadata().clone()).collect();
+            Expr::Placeholder(Placeholder::new_with_field(id.clone(), Some(Arc::new(own.as_ref().clone().with_metadata(metadata)))))
+        }
+        other => other.clone(),
+    }
+}
+
+/// The subquery's plan with constants for the columns of the query around it.
+fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> Result<LogicalPlan> {
+    let within = |subquery: Subquery, inputs: &[DFSchemaRef]| -> Result<Subquery> {
+        let mut values = values.clone();
+        values.retain(|column, _| !holds(inputs, column));
+        let plan = substituted(subquery.subquery.as_ref().clone(), &values)?;
+        let known = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if values.contains_key(column));
+        let outer_ref_columns = subquery.outer_ref_columns.iter().filter(|expr| !known(expr)).cloned().collect();
+        Ok(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: subquery.spans })
+    };
+    let changed = plan.transform_up(|node| {
+        if let LogicalPlan::Subquery(subquery) = &node
+            && outer_references(&subquery.subquery)?.is_empty()
+        {
+            // It has nothing left to wait for.
+            return Ok(Transformed::yes(subquery.subquery.as_ref().clone()));
+        }
+        rewritten(node, |expr, inputs| match expr {
+            Expr::OuterReferenceColumn(ref field, ref column) => match values.get(column) {
+                Some(value) => Ok(Transformed::yes(typed(value, field))),
+                None => Ok(Transformed::no(expr)),
+            },
+            Expr::ScalarSubquery(subquery) => Ok(Transformed::yes(Expr::ScalarSubquery(within(subquery, inputs)?))),
+            Expr::Exists(mut exists) => {
+                exists.subquery = within(exists.subquery, inputs)?;
+                Ok(Transformed::yes(Expr::Exists(exists)))
+            }
+            Expr::InSubquery(mut of) => {
+                of.subquery = within(of.subquery, inputs)?;
+                Ok(Transformed::yes(Expr::InSubquery(of)))
+            }
+            other => Ok(Transformed::no(other)),
+        })
+    })?;
+    Ok(changed.data)
+}
+
+/// What is asked of the subquery's rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Kind {
+    /// The value of its only row.
+    Value,
+    Exists {
+        negated: bool,
+    },
+    /// Whether the first argument is among them.
+    In {
+        negated: bool,
+    },
+    /// All of them, as a list; NULL for none when the row outside is to be kept.
+    Rows {
+        keeps_all: bool,
+    },
+}
+
+pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, outer: Vec<(FieldRef, Column)>, state: &State) -> Expr {
+    let columns: Vec<Column> = outer.into_iter().map(|(_, column)| column).collect();
+    // First whether the row wants it at all.
+    let args: Vec<Expr> = [lit(WANTED)].into_iter().chain(operand).chain(columns.iter().cloned().map(Expr::Column)).collect();
+    let returned = |data_type| Field::new(CALL, data_type, true);
+    let returns = match kind {
+        // With what tells types apart that are one to Arrow.
+        Kind::Value => subquery.subquery.schema().field(0).as_ref().clone().with_name(CALL).with_nullable(true),
+        Kind::Exists { .. } | Kind::In { .. } => returned(DataType::Boolean),
+        Kind::Rows { .. } => {
+            let row = DataType::Struct(subquery.subquery.schema().as_arrow().fields().clone());
+            returned(DataType::List(Arc::new(Field::new_list_field(row, true))))
+        }
+    };
+    // Volatile, so that it stays where it is: joins and sorts cannot wait for it.
+    let signature = Signature::any(args.len(), Volatility::Volatile);
+    let function = Apply { kind, plan: subquery.subquery.clone(), columns, returns: Arc::new(returns), state: state.clone(), signature };
+    let function = AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf();
+    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args))
+}
+
+/// What IN looks for, and what among, as they are compared. A call may be made before types are resolved.
+fn in_one_type([sought, among]: [&ArrayRef; 2], session: &SessionState) -> Result<[ArrayRef; 2]> {
+    let common = type_coercion::compared_as([sought.data_type(), among.data_type()]);
+    let convert = |values: &ArrayRef| match common {
+        Some(ty) => {
+            let field = Field::new("", values.data_type().clone(), true);
+            cast_to(values, &field, ty, &home_of(session.config_options())).map_err(sql_error)
+        }
+        None => Ok(cast(values, sought.data_type())?),
+    };
+    Ok([as_compared(&convert(sought)?)?, as_compared(&convert(among)?)?])
+}
+
+/// What was planned for the rows of a batch so far.
+#[derive(Default)]
+struct Plans {
+    asked: usize,
+    /// For any values but NULL, once that has been tried.
+    runs: Option<Option<SubqueryRuns>>,
+    /// By their values, of a subquery that runs again for the same ones.
+    optimized: Option<HashMap<Vec<ScalarValue>, LogicalPlan>>,
+}
+
+/// A subquery as a function of the columns around it.
+#[derive(Debug)]
+struct Apply {
+    kind: Kind,
+    plan: Arc<LogicalPlan>,
+    columns: Vec<Column>,
+    returns: FieldRef,
+    state: State,
+    signature: Signature,
+}
+
+impl PartialEq for Apply {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.columns == other.columns && self.plan == other.plan
+    }
+}
+
+impl Eq for Apply {}
+
+impl Hash for Apply {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.kind.hash(state);
+        self.columns.hash(state);
+        self.plan.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Apply {
+    fn name(&self) -> &str {
+        CALL
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(self.returns.data_type().clone())
+    }
+
+    fn return_field_from_args(&self, _: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        Ok(self.returns.clone())
+    }
+
+    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        Err(DataFusionError::Internal("a subquery is run asynchronously".into()))
+    }
+}
+
+impl Apply {
+    fn answers(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
+        async move {
+            let gone = || DataFusionError::Internal("the session of this query is gone".into());
+            let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
+            // Only so do functions get the session's time zone and types.
+            session.mark_start_execution();
+            let arrays = args.args.iter().map(|a| a.to_array(args.number_rows)).collect::<Result<Vec<_>>>()?;
+            let (wanted, arrays) =
+                arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
+            let wanted = as_int32_array(wanted)?;
+            let is_same_each_time = !volatile_values::plan_varies(&self.plan)?;
+            if self.kind == Kind::Value
+                && is_same_each_time
+                && wanted.values().iter().all(|wanted| *wanted == WANTED)
+                && reads_catalog(&self.plan)?
+                && let Some(values) = joined_subqueries::values(&session, &self.plan, &outer_references(&self.plan)?, arrays).await?
+            {
+                return Ok(ColumnarValue::Array(cast(&values, self.returns.data_type())?));
+            }
+            let mut known: HashMap<Vec<ScalarValue>, ScalarValue> = HashMap::new();
+            let mut plans = Plans { optimized: (!is_same_each_time).then(HashMap::new), ..Plans::default() };
+            let mut out = Vec::with_capacity(args.number_rows);
+            for row in 0..args.number_rows {
+                if wanted.value(row) != WANTED {
+                    out.push(ScalarValue::try_from(self.returns.data_type())?);
+                    continue;
+                }
+                let given = arrays.iter().map(|a| ScalarValue::try_from_array(a, row)).collect::<Result<Vec<_>>>()?;
+                let answer = match known.get(&given) {
+                    Some(answer) => answer.clone(),
+                    None => {
+                        let physical = self.operators(&session, self.outer(&given), &mut plans).await?;
+                        let answer = self.answer(&session, &given, physical).await?;
+                        if is_same_each_time {
+                            known.insert(given, answer.clone());
+                        }
+                        answer
+                    }
+                };
+                out.push(answer);
+            }
+            if out.is_empty() {
+                return Ok(ColumnarValue::Array(new_empty_array(self.returns.data_type())));
+            }
+            Ok(ColumnarValue::Array(ScalarValue::iter_to_array(out)?))
+        }
+        .boxed()
+    }
+}
+
+impl AsyncScalarUDFImpl for Apply {
+    fn invoke_async_with_args<'s, 'f>(&'s self, args: ScalarFunctionArgs) -> BoxFuture<'f, Result<ColumnarValue>>
+    where
+        's: 'f,
+    {
+        self.answers(args)
+    }
+}
+
+impl Apply {
+    fn rows(&self, batches: &[RecordBatch], keeps_all: bool) -> Result<ScalarValue> {
+        let DataType::List(item) = self.returns.data_type() else { return Err(DataFusionError::Internal("rows are a list".into())) };
+        let DataType::Struct(fields) = item.data_type() else { return Err(DataFusionError::Internal("a row is a struct".into())) };
+        if keeps_all && batches.iter().all(|b| b.num_rows() == 0) {
+            return ScalarValue::try_from(self.returns.data_type());
+        }
+        let mut columns = vec![];
+        for (i, field) in fields.iter().enumerate() {
+            let parts = batches.iter().map(|b| cast(b.column(i), field.data_type())).collect::<std::result::Result<Vec<_>, _>>()?;
+            let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
+            columns.push(if parts.is_empty() { new_empty_array(field.data_type()) } else { concat(&parts)? });
+        }
+        let rows = columns.first().map_or(0, |c| c.len());
+        let rows_of = StructArray::try_new(fields.clone(), columns, None)?;
+        let list = ListArray::try_new(item.clone(), OffsetBuffer::from_lengths([rows]), Arc::new(rows_of), None)?;
+        Ok(ScalarValue::List(Arc::new(list)))
+    }
+
+    /// The values of the query around it; before them there may be what IN looks for.
+    fn outer<'v>(&self, given: &'v [ScalarValue]) -> &'v [ScalarValue] {
+        &given[given.len() - self.columns.len()..]
+    }
+
+    /// The subquery with constants in the places of the columns around it, its types resolved.
+    fn with_constants(&self, session: &SessionState, constants: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
+        let values = self.columns.iter().cloned().zip(constants).collect();
+        let mut plan = apply(substituted(self.plan.as_ref().clone(), &values)?, &self.state)?;
+        if matches!(self.kind, Kind::Exists { .. }) {
+            plan = LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?;
+        }
+        analyzed(session, plan, &self.state)
+    }
+
+    /// A plan for whatever values there are; `None` if there is none. What is wrong with the subquery, a run that is planned tells.
+    async fn runs(&self, session: &SessionState, outer: &[ScalarValue]) -> Option<SubqueryRuns> {
+        // What tells types apart that are one to Arrow, kept operators do not know of a constant.
+        let is_plain = |(field, _): &(FieldRef, Column)| match SqlType::of_field(field) {
+            Some(SqlType::Varchar(_)) => true,
+            ty => ty == SqlType::of_arrow(field.data_type()),
+        };
+        if !outer_references(&self.plan).ok()?.iter().all(is_plain) {
+            return None;
+        }
+        let open = outer.iter().enumerate().map(|(number, value)| open_constant(format!("${number}"), value));
+        let open = open.collect::<Result<Vec<_>>>().ok()?;
+        let plan = self.with_constants(session, open.into_iter()).ok()?;
+        match Box::pin(SubqueryRuns::of(plan, outer, session)).await {
+            Ok(runs) => runs,
+            Err(error) => {
+                tracing::debug!(%error, "a subquery is planned for each run");
+                None
+            }
+        }
+    }
+
+    /// How the subquery runs for these values.
+    async fn operators(&self, session: &SessionState, outer: &[ScalarValue], plans: &mut Plans) -> Result<Arc<dyn ExecutionPlan>> {
+        plans.asked += 1;
+        if plans.asked > PLANNED_RUNS && !outer.iter().any(ScalarValue::is_null) {
+            if plans.runs.is_none() {
+                plans.runs = Some(self.runs(session, outer).await);
+            }
+            if let Some(Some(runs)) = &plans.runs {
+                match runs.run(outer).await {
+                    Ok(Some(operators)) => return Ok(operators),
+                    Ok(None) => {}
+                    Err(error) if cancel::check().is_err() => return Err(error),
+                    Err(error) => tracing::warn!(%error, "a subquery's operators cannot run again: they are made anew"),
+                }
+            }
+        }
+        if let Some(optimized) = plans.optimized.as_ref().and_then(|known| known.get(outer)) {
+            return of_optimized(session, optimized).await;
+        }
+        let plan = self.with_constants(session, outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
+        let (physical, optimized) = physical_plan(session, &plan, &self.state).await?;
+        if let Some(known) = plans.optimized.as_mut().filter(|known| known.len() < OPTIMIZED_MAX) {
+            known.extend(optimized.map(|optimized| (outer.to_vec(), optimized)));
+        }
+        Ok(physical)
+    }
+
+    async fn answer(&self, session: &SessionState, given: &[ScalarValue], physical: Arc<dyn ExecutionPlan>) -> Result<ScalarValue> {
+        let batches = collect(physical, task_context(session)).await?;
+        let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
+        match self.kind {
+            Kind::Exists { negated } => Ok(ScalarValue::Boolean(Some((rows > 0) != negated))),
+            Kind::In { negated } => {
+                let operand = &given[0];
+                let mut unknown = operand.is_null() && rows > 0;
+                for array in batches.iter().map(|b| b.column(0)) {
+                    let [sought, array] = in_one_type([&operand.to_array()?, array], session)?;
+                    unknown |= array.null_count() > 0;
+                    let compare = make_comparator(&array, &sought, SortOptions::default())?;
+                    if !operand.is_null() && (0..array.len()).any(|row| compare(row, 0).is_eq()) {
+                        return Ok(ScalarValue::Boolean(Some(!negated)));
+                    }
+                }
+                Ok(ScalarValue::Boolean((!unknown).then_some(negated)))
+            }
+            Kind::Rows { keeps_all } => self.rows(&batches, keeps_all),
+            Kind::Value if rows > 1 => {
+                Err(sql_error(SqlError::new("21000", "more than one row returned by a subquery used as an expression")))
+            }
+            Kind::Value => match batches.iter().find(|b| b.num_rows() > 0) {
+                Some(batch) => ScalarValue::try_from_array(&cast(batch.column(0), self.returns.data_type())?, 0),
+                None => ScalarValue::try_from(self.returns.data_type()),
+            },
+        }
+    }
+}
