@@ -9,7 +9,7 @@ use anyhow::Result;
 use crate::case::{Case, Judgement};
 use crate::servers::{Outcome, Servers};
 use crate::statements::Statement;
-use crate::tree::{Body, Expr, Query, Select, Visitor};
+use crate::tree::{Body, Expr, From, Query, Select, Type, Visitor};
 
 /// Forms that are written to keep an error away: what they hold back has to stay unevaluated.
 const GUARDS: [&str; 4] = ["CASE", "coalesce(", " AND ", " OR "];
@@ -46,11 +46,15 @@ fn failure(outcome: &Outcome) -> Option<&str> {
     }
 }
 
-/// The queries within a query, and the expressions of its select list, each as a statement.
+/// The queries within a query, its joins, and the expressions of its select list, each as a statement.
 fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
     let mut within = Within::default();
     query.clone().walk(&mut within);
     let mut parts = within.queries.split_off(1);
+    let selects =
+        within.queries.iter().chain(&parts).filter_map(|query| if let Body::Select(select) = &query.body { Some(select) } else { None });
+    let joins: Vec<Query> = selects.flat_map(|select| without_one(&select.from)).collect();
+    parts.extend(joins);
     // They may name any of them.
     let withs: Vec<_> = within.queries.iter().chain(&parts).flat_map(|query| query.with.clone()).collect();
     for part in &mut parts {
@@ -73,6 +77,14 @@ fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
         }
     }
     parts
+}
+
+/// What is left of a list of relations without each of them, which may be empty: how many rows the others have together.
+fn without_one(from: &[From]) -> impl Iterator<Item = Query> {
+    (0..from.len()).filter(|_| from.len() > 2).map(|at| {
+        let others = from[..at].iter().chain(&from[at + 1..]).cloned();
+        Query::new(Body::Select(Box::new(Select::new([Expr::call("count(*)", Type::BigInt, vec![])], others))))
+    })
 }
 
 #[derive(Default)]

@@ -132,7 +132,8 @@ impl ScalarUDFImpl for Choosing {
         if given.iter().any(is_exact) {
             return Ok(vec![DataType::LargeBinary; given.len()]);
         }
-        if let Some(ty) = met(given).filter(|_| self.name() != "nullif") {
+        // `nullif` compares, which a real and a numeric are in double precision.
+        if let Some(ty) = met(given).filter(|ty| self.name() != "nullif" || *ty == DataType::Float64) {
             return Ok(vec![ty; given.len()]);
         }
         if let Some(ty) = only_beside_literals(given) {

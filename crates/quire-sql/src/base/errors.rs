@@ -240,6 +240,8 @@ const NO_TYPE: &str = "Unsupported SQL type ";
 const PLANNING: &[(&str, &str, &str)] = &[
     ("aggregate functions are not allowed in the where", "42803", "aggregate functions are not allowed in WHERE"),
     ("aggregate function calls cannot be nested", "42803", "aggregate function calls cannot be nested"),
+    ("aggregate function calls cannot contain window", "42803", "aggregate function calls cannot contain window function calls"),
+    ("window function calls cannot be nested", "42P20", "window function calls cannot be nested"),
     ("limit must be >= 0", "2201W", "LIMIT must not be negative"),
     ("offset must be >=0", "2201X", "OFFSET must not be negative"),
     ("too many columns! the subquery", "42601", "subquery must return only one column"),
@@ -254,6 +256,8 @@ const PLANNING: &[(&str, &str, &str)] = &[
 
 /// Errors at run time likewise.
 const RUNNING: &[(&str, &str, &str)] = &[
+    ("does not support logical expression aggregatefunction(", "42803", "aggregate functions are not allowed here"),
+    ("unsupported limit expression: some(alias(alias { expr: aggregatefunction(", "42803", "aggregate functions are not allowed in LIMIT"),
     ("windowfunction(windowfunction", "42P20", "window functions are not allowed in WHERE"),
     // Of structs these are the only ones that meet others.
     ("unsupported cast from struct(\"quire:", "42846", "could not convert a range to one of another type"),

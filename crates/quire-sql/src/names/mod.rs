@@ -14,6 +14,7 @@ pub(crate) mod inlined_calls;
 pub(crate) mod join_using;
 pub(crate) mod materialized_views;
 pub(crate) mod merge_clauses;
+mod misplaced_aggregates;
 pub(crate) mod now_literals;
 pub(crate) mod planner_schema;
 pub(crate) mod plpgsql_variables;

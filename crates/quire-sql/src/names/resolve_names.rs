@@ -21,8 +21,8 @@ use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
 use crate::names::shadowed_columns;
 use crate::names::{
-    extension_functions, function_calls, function_relations, join_using, merge_clauses, populated_records, reg_casts, row_expansion,
-    rows_in_changes, user_types, whole_rows,
+    extension_functions, function_calls, function_relations, join_using, merge_clauses, misplaced_aggregates, populated_records, reg_casts,
+    row_expansion, rows_in_changes, user_types, whole_rows,
 };
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
@@ -397,6 +397,9 @@ impl VisitorMut for Names<'_> {
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
         self.called.pop();
+        if self.called.iter().all(Vec::is_empty) {
+            flow(misplaced_aggregates::check(select, self.is_aggregate))?;
+        }
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
                 let name = matches!(expr, Expr::Function(_)).then(|| column_name(expr));

@@ -37,13 +37,17 @@ pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
-/// The columns of a join's left side that the right one reads, if it does so within a subquery.
+/// The columns of a join's left side that the right one reads, if it does so within a subquery or another LATERAL.
 fn read_of_left(join: &Join) -> Result<Vec<Expr>> {
     let of_left = |plan: &LogicalPlan| -> Result<Vec<Expr>> {
         let read = outer_references(plan)?.into_iter().filter(|(_, column)| join.left.schema().has_column(column));
         Ok(read.map(|(field, column)| Expr::OuterReferenceColumn(field, column)).collect())
     };
     let reads_left = |subquery: &Subquery| of_left(&subquery.subquery).is_ok_and(|read| !read.is_empty());
-    let is_deep = join.right.exists(|node| Ok(node.expressions().iter().any(|expr| expr_has_subquery(expr, &reads_left))))?;
+    let is_deep = join.right.exists(|node| {
+        let is_lateral =
+            matches!(node, LogicalPlan::Join(within) if lateral_subquery(within).is_some_and(|(lateral, _)| reads_left(lateral)));
+        Ok(is_lateral || node.expressions().iter().any(|expr| expr_has_subquery(expr, &reads_left)))
+    })?;
     if is_deep { of_left(&join.right) } else { Ok(vec![]) }
 }

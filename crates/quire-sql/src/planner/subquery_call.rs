@@ -3,6 +3,7 @@
 //! those that follow ([`SubqueryRuns`]). Which subqueries become such calls is decided in `per_row_subqueries`.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use quire_functions::functions::{as_compared, home_of, sql_error};
 use quire_kit::cancel;
 use quire_optimizer::open_constant;
@@ -36,7 +38,7 @@ use crate::SqlError;
 use crate::execution::task_context::task_context;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::per_row_subqueries::{State, analyzed, apply, holds, of_optimized, outer_references, physical_plan, reads_catalog};
-use crate::planner::plan_cache::subquery_runs::SubqueryRuns;
+use crate::planner::plan_cache::subquery_runs::{SubqueryRuns, is_small};
 use crate::planner::{joined_subqueries, type_coercion, volatile_values};
 use crate::values::cast_to;
 
@@ -45,6 +47,9 @@ pub(super) const CALL: &str = "quire_apply";
 
 /// For more distinct sets of outer values a subquery is planned once for all of them.
 const PLANNED_RUNS: usize = 3;
+
+/// Answers are forgotten between two batches when they are more than this.
+const ANSWERS_BYTES_MAX: usize = 4 << 20;
 
 /// Plans that are kept for their values: some ten kilobytes each.
 const OPTIMIZED_MAX: usize = 256;
@@ -130,13 +135,23 @@ pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, outer
         Kind::Value => subquery.subquery.schema().field(0).as_ref().clone().with_name(CALL).with_nullable(true),
         Kind::Exists { .. } | Kind::In { .. } => returned(DataType::Boolean),
         Kind::Rows { .. } => {
-            let row = DataType::Struct(subquery.subquery.schema().as_arrow().fields().clone());
+            // A column from around may be NULL behind an outer join, whatever it says.
+            let fields = subquery.subquery.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+            let row = DataType::Struct(fields.collect());
             returned(DataType::List(Arc::new(Field::new_list_field(row, true))))
         }
     };
     // Volatile, so that it stays where it is: joins and sorts cannot wait for it.
     let signature = Signature::any(args.len(), Volatility::Volatile);
-    let function = Apply { kind, plan: subquery.subquery.clone(), columns, returns: Arc::new(returns), state: state.clone(), signature };
+    let function = Apply {
+        kind,
+        plan: subquery.subquery.clone(),
+        columns,
+        returns: Arc::new(returns),
+        state: state.clone(),
+        signature,
+        kept: Mutex::default(),
+    };
     let function = AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf();
     Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args))
 }
@@ -154,14 +169,24 @@ fn in_one_type([sought, among]: [&ArrayRef; 2], session: &SessionState) -> Resul
     Ok([as_compared(&convert(sought)?)?, as_compared(&convert(among)?)?])
 }
 
-/// What was planned for the rows of a batch so far.
+/// What was found and planned for the rows so far. A join may give them a few at a time.
 #[derive(Default)]
-struct Plans {
+struct Kept {
+    /// By the call's arguments; none of a subquery that gives something else each time.
+    answers: HashMap<Vec<ScalarValue>, ScalarValue>,
+    bytes: usize,
+    /// How often it has run.
     asked: usize,
     /// For any values but NULL, once that has been tried.
     runs: Option<Option<SubqueryRuns>>,
     /// By their values, of a subquery that runs again for the same ones.
-    optimized: Option<HashMap<Vec<ScalarValue>, LogicalPlan>>,
+    optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
+}
+
+impl fmt::Debug for Kept {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Kept").field("asked", &self.asked).finish_non_exhaustive()
+    }
 }
 
 /// A subquery as a function of the columns around it.
@@ -173,6 +198,8 @@ struct Apply {
     returns: FieldRef,
     state: State,
     signature: Signature,
+    /// One for each partition that has called; a plan with calls is for one statement only.
+    kept: Mutex<Vec<Kept>>,
 }
 
 impl PartialEq for Apply {
@@ -233,8 +260,10 @@ impl Apply {
             {
                 return Ok(ColumnarValue::Array(cast(&values, self.returns.data_type())?));
             }
-            let mut known: HashMap<Vec<ScalarValue>, ScalarValue> = HashMap::new();
-            let mut plans = Plans { optimized: (!is_same_each_time).then(HashMap::new), ..Plans::default() };
+            if is_small(&self.plan)? {
+                session.config_mut().options_mut().execution.target_partitions = 1;
+            }
+            let mut kept = self.kept.lock().pop().unwrap_or_default();
             let mut out = Vec::with_capacity(args.number_rows);
             for row in 0..args.number_rows {
                 if wanted.value(row) != WANTED {
@@ -242,19 +271,24 @@ impl Apply {
                     continue;
                 }
                 let given = arrays.iter().map(|a| ScalarValue::try_from_array(a, row)).collect::<Result<Vec<_>>>()?;
-                let answer = match known.get(&given) {
+                let answer = match kept.answers.get(&given) {
                     Some(answer) => answer.clone(),
                     None => {
-                        let physical = self.operators(&session, self.outer(&given), &mut plans).await?;
+                        let physical = self.operators(&session, self.outer(&given), &mut kept, is_same_each_time).await?;
                         let answer = self.answer(&session, &given, physical).await?;
                         if is_same_each_time {
-                            known.insert(given, answer.clone());
+                            kept.bytes += answer.size() + ScalarValue::size_of_vec(&given);
+                            kept.answers.insert(given, answer.clone());
                         }
                         answer
                     }
                 };
                 out.push(answer);
             }
+            if kept.bytes > ANSWERS_BYTES_MAX {
+                (kept.answers, kept.bytes) = Default::default();
+            }
+            self.kept.lock().push(kept);
             if out.is_empty() {
                 return Ok(ColumnarValue::Array(new_empty_array(self.returns.data_type())));
             }
@@ -330,13 +364,19 @@ impl Apply {
     }
 
     /// How the subquery runs for these values.
-    async fn operators(&self, session: &SessionState, outer: &[ScalarValue], plans: &mut Plans) -> Result<Arc<dyn ExecutionPlan>> {
-        plans.asked += 1;
-        if plans.asked > PLANNED_RUNS && !outer.iter().any(ScalarValue::is_null) {
-            if plans.runs.is_none() {
-                plans.runs = Some(self.runs(session, outer).await);
+    async fn operators(
+        &self,
+        session: &SessionState,
+        outer: &[ScalarValue],
+        kept: &mut Kept,
+        is_same_each_time: bool,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        kept.asked += 1;
+        if kept.asked > PLANNED_RUNS && !outer.iter().any(ScalarValue::is_null) {
+            if kept.runs.is_none() {
+                kept.runs = Some(self.runs(session, outer).await);
             }
-            if let Some(Some(runs)) = &plans.runs {
+            if let Some(Some(runs)) = &kept.runs {
                 match runs.run(outer).await {
                     Ok(Some(operators)) => return Ok(operators),
                     Ok(None) => {}
@@ -345,13 +385,13 @@ impl Apply {
                 }
             }
         }
-        if let Some(optimized) = plans.optimized.as_ref().and_then(|known| known.get(outer)) {
+        if let Some(optimized) = kept.optimized.get(outer) {
             return of_optimized(session, optimized).await;
         }
         let plan = self.with_constants(session, outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
         let (physical, optimized) = physical_plan(session, &plan, &self.state).await?;
-        if let Some(known) = plans.optimized.as_mut().filter(|known| known.len() < OPTIMIZED_MAX) {
-            known.extend(optimized.map(|optimized| (outer.to_vec(), optimized)));
+        if !is_same_each_time && kept.optimized.len() < OPTIMIZED_MAX {
+            kept.optimized.extend(optimized.map(|optimized| (outer.to_vec(), optimized)));
         }
         Ok(physical)
     }

@@ -11,7 +11,7 @@ use crate::syntax::ambiguous_names::is_same;
 use crate::syntax::ast::{call, number};
 use crate::syntax::casts::integer_literal;
 use crate::syntax::column_names::{is_column, item_name, marked, parts};
-use crate::syntax::expressions::{binary, both, nested, taken};
+use crate::syntax::expressions::{binary, both, case, nested, taken};
 use crate::syntax::identifiers::fold;
 
 /// Parts of a CUBE, as in PostgreSQL.
@@ -195,7 +195,9 @@ fn without_signs(key: &mut Expr) -> Result<(), SqlError> {
         has_sign |= matches!(inner, Expr::UnaryOp { .. });
         inner = next;
     }
-    if !has_sign || !matches!(inner, Expr::Value(value) if matches!(value.value, ast::Value::Number(..)) && value.span != Span::empty()) {
+    let (true, Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(..), span })) = (has_sign, inner) else { return Ok(()) };
+    if *span == Span::empty() {
+        *key = case([(Expr::Value(ast::Value::Boolean(true).into()), taken(key))], None);
         return Ok(());
     }
     match integer_literal(key) {

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_walk::{Visit, visit_expressions};
 
-use crate::syntax::column_names::{parts, sorted_columns};
+use crate::syntax::column_names::{item_name, parts, sorted_columns};
 use crate::syntax::expressions::{case, nested, null, taken};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::fold;
@@ -89,8 +89,10 @@ pub(crate) fn as_computed(query: &mut Query) {
     let SetExpr::Select(select) = query.body.as_mut() else { return };
     let own = relations(select);
     for item in &mut select.projection {
-        if let SelectItem::UnnamedExpr(expr) = item
+        let called = item_name(item);
+        if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
             && let [relation, name] = parts(expr).as_slice()
+            && called.as_ref() == Some(name)
             && sorted.contains(name)
             && !own.iter().any(|called| called.name == *relation)
         {

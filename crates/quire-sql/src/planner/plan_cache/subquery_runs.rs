@@ -29,10 +29,7 @@ impl SubqueryRuns {
     /// each run has to be planned.
     pub(crate) async fn of(plan: LogicalPlan, given: &[ScalarValue], session: &SessionState) -> Result<Option<SubqueryRuns>> {
         let Some(tables) = tables(&plan)? else { return Ok(None) };
-        let mut state = session.clone();
-        if tables.iter().map(|table| table.row_count()).sum::<u64>() < SHARED_ROWS_MIN {
-            state.config_mut().options_mut().execution.target_partitions = 1;
-        }
+        let state = session.clone();
         let types: Vec<_> = given.iter().map(ScalarValue::data_type).collect();
         let open = OpenPlan::of_types(plan, &types, &state)?;
         let operators = Operators::of(&open, &literals(given), &state).await?;
@@ -47,6 +44,11 @@ impl SubqueryRuns {
             false => Ok(None),
         }
     }
+}
+
+/// Whether one processor should run a plan.
+pub(crate) fn is_small(plan: &LogicalPlan) -> Result<bool> {
+    Ok(tables(plan)?.is_some_and(|tables| tables.iter().map(|table| table.row_count()).sum::<u64>() < SHARED_ROWS_MIN))
 }
 
 fn literals(values: &[ScalarValue]) -> Vec<Expr> {
