@@ -20,7 +20,7 @@ export ROCKSDB_LIB_DIR := $(CARGO_TARGET_DIR)/rocksdb
 export ROCKSDB_STATIC := 1
 endif
 
-# QUICK=1: without optimization of our own crates. A change of types is then a new program in a minute instead of several; its speed tells nothing.
+# QUICK=1: without optimization of our own crates. The program is new sooner; its speed tells nothing.
 ifdef QUICK
 export CARGO_PROFILE_RELEASE_OPT_LEVEL := 0
 endif

@@ -39,5 +39,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 fn is_nameless(expr: &Expr) -> bool {
     let Expr::InSubquery(InSubquery { subquery, .. }) = expr else { return false };
-    matches!(subquery.subquery.head_output_expr(), Ok(Some(Expr::Column(column))) if column.relation.is_none())
+    let plan = subquery.subquery.as_ref();
+    let is_made_last = matches!(plan, LogicalPlan::Projection(list) if !matches!(list.expr.first(), Some(Expr::Column(_))));
+    !is_made_last && plan.schema().iter().next().is_some_and(|(relation, _)| relation.is_none())
 }

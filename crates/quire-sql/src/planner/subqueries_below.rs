@@ -144,6 +144,8 @@ fn first_rows(distinct: DistinctOn) -> Result<LogicalPlan> {
         Ok(keys.into_iter().zip(read).map(|(key, expr)| SortExpr { expr, ..key }).collect())
     };
     let order = sort_expr.map(sorted).transpose()?;
+    let columns: Vec<Expr> = lasting_columns(input.schema()).map(Expr::Column).collect();
+    let input = Arc::new(LogicalPlanBuilder::from(input).project(columns)?.build()?);
     named_as(LogicalPlan::Distinct(Distinct::On(DistinctOn::try_new(on, items, order, below.above(input)?)?)), &schema, 0..)
 }
 
