@@ -70,7 +70,8 @@ CASES = [
     Case("series to infinity, LIMIT 3", 3, one(lambda n: f"SELECT generate_series('2022-01-01'::timestamp, 'infinity', '1 month') LIMIT {n}")),
     Case("repeat() beyond 1 GB", 2_000_000_000, one(lambda n: f"SELECT length(repeat('x', {n}))"), code="54000", grows=False),
     Case("max(md5()), nested", 10, one(lambda n: f"SELECT max({'md5(' * n}t{')' * n}) FROM numbers"), grows=False),
-    Case("LIKE with % after each letter", 3000, one(lambda n: f"SELECT repeat('a', {n}) LIKE repeat('%a', {n}) || 'b'")),
+    # Ten times as many are past the limit that the manual states.
+    Case("LIKE with % after each letter", 3000, one(lambda n: f"SELECT repeat('a', {n}) LIKE repeat('%a', {n}) || 'b'"), grows=False),
     Case("cross join, statement_timeout = 500 ms", 100_000, one(
         lambda n: f"SET statement_timeout = 500; SELECT count(*) FROM generate_series(1, {n}) a, generate_series(1, {n}) b WHERE a + b < 0"
     ), code="57014", grows=False),

@@ -57,7 +57,6 @@ const GAPS: &[(&str, &[&str])] = &[
     ("nor past a FULL JOIN", &["refused: 42P01 missing FROM-clause", "LATERAL", "FULL JOIN"]),
     ("a varchar that is chosen in a subquery, an array or a set operation may be announced as a text", &["wrong type: 25 for 1043"]),
     ("what extract gives of an infinite moment is no operand", &["not supported: 0A000 a computation with an infinite part"]),
-    ("to_date takes no 0 for a month or day that is left out", &["refused: 22008 date/time field value out of range", "to_date("]),
     ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
     ("a subquery that reads the row around it and calls random() is planned for each row", &["no answer in time", "random()"]),
     ("so is a LATERAL that no join does and that selects the columns around it", &["no answer in time", "LATERAL"]),

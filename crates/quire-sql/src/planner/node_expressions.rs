@@ -16,11 +16,14 @@ pub(crate) fn rewritten(
 ) -> Result<Transformed<LogicalPlan>> {
     let inputs: Vec<DFSchemaRef> = node.inputs().iter().map(|input| input.schema().clone()).collect();
     let names = NamePreserver::new(&node);
-    let changed = node.map_own_expressions(|expr| {
+    let mut named = |expr: Expr| {
         let name = names.save(&expr);
         let changed = expr.transform_up(|expr| change(expr, &inputs))?;
         Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })
-    })?;
+    };
+    // Each key of grouping sets is a column.
+    let changed =
+        node.map_own_expressions(|expr| if let Expr::GroupingSet(_) = expr { expr.map_children(&mut named) } else { named(expr) })?;
     if changed.transformed { changed.map_data(LogicalPlan::recompute_schema) } else { Ok(changed) }
 }
 

@@ -324,8 +324,9 @@ fn assemble(fields: &Fields, text: &str) -> Result<Read, SqlError> {
     } else if let (Some(week), None) = (fields.week, fields.month) {
         days_from_civil(year, 1, 1) + (week - 1) * 7
     } else {
-        let month = fields.month.unwrap_or(1);
-        let day = fields.day.or(fields.week_of_month.map(|w| (w - 1) * 7 + 1)).unwrap_or(1);
+        // To PostgreSQL, 0 is a field that is not there.
+        let month = fields.month.filter(|month| *month != 0).unwrap_or(1);
+        let day = fields.day.filter(|day| *day != 0).or(fields.week_of_month.map(|w| (w - 1) * 7 + 1)).unwrap_or(1);
         if !(1..=12).contains(&month) || day < 1 || day > days_in_month(year, month) {
             return Err(range());
         }
