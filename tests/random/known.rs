@@ -46,6 +46,7 @@ pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str>
 const GAPS: &[(&str, &[&str])] = &[
     ("a row that IN compares with a subquery can have no aggregate", &["refused: 42803 aggregate function calls cannot be nested"]),
     ("nor a window function", &["refused: 42803 aggregate function calls cannot contain window function calls"]),
+    ("nor a key of GROUP BY that is computed", &["refused: 42703", "GROUP BY", ") NOT IN (SELECT"]),
     ("an interval has at most 2,562,047 hours beside its days", &["refused: 22008 interval out of range"]),
     ("a timestamp that an interval moves may be before 4713 BC", &["accepted, PostgreSQL refuses: 22008 timestamp out of range"]),
     ("a date as an interval is wrong in its syntax, not in a field", &["another SQLSTATE: 22007 for 22015"]),

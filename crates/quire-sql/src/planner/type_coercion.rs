@@ -76,7 +76,7 @@ pub(super) fn settled(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     // The planner says that it has the type of its first result.
     let Expr::Case(mut case) = expr else { return Ok(expr) };
     let types: Vec<DataType> = results(&case).into_iter().filter_map(|result| result.get_type(schema).ok()).collect();
-    let first = types.iter().position(|ty| !ty.is_null()).filter(|at| types[*at].is_numeric() && !is_decimal(&types[*at]));
+    let first = types.iter().position(|ty| !ty.is_null()).filter(|at| types[*at].is_numeric());
     if let Some(at) = first
         && types.iter().all(|ty| ty.is_numeric() || ty.is_null())
         && let Some(wanted) = type_union_resolution(&types).filter(|wanted| *wanted != types[at])
