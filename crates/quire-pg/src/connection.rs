@@ -370,11 +370,13 @@ impl Connection {
         &mut self,
         stream: &mut BoxStream<'static, Result<T, SqlError>>,
     ) -> Result<Result<Option<T>, SqlError>, WireError> {
+        // To look costs less than to begin waiting, and most pieces are there.
+        let is_wanted = !self.cancel.is_triggered();
         let next = tokio::select! {
             biased;
             error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
+            next = AssertUnwindSafe(stream.next()).catch_unwind(), if is_wanted => next,
             () = self.cancel.triggered() => return Ok(Err(SqlError::cancelled())),
-            next = AssertUnwindSafe(stream.next()).catch_unwind() => next,
             () = self.wire.gone() => return Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
             () = self.door.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
         };

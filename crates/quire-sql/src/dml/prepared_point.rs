@@ -177,6 +177,11 @@ impl Ready {
         Some(ChangedRows { table: self.table.id, rows })
     }
 
+    /// Whether it selects by a unique key.
+    pub(crate) fn reads_one_row(&self) -> bool {
+        matches!(&self.what, What::Select { rows, .. } if rows.unique)
+    }
+
     /// Whether it looks for a row by a unique key and the transaction has written that row.
     fn reads_own_row(&self, parameters: &[ParamValue], transaction: &Transaction) -> bool {
         let What::Select { rows, .. } = &self.what else { return false };

@@ -15,7 +15,7 @@ use quire_types::{Catalog, ConstraintKind, Generated, TableDef};
 
 use crate::base::result::ParamValue;
 use crate::dml::point_statements::conjuncts;
-use crate::dml::prepared_point::says_now;
+use crate::dml::prepared_point::{Ready, says_now};
 use crate::execution::guarded_operators::VALUES_BYTES_MAX;
 use crate::names::sequence_defaults::default_sequence;
 use crate::session::connection::Session;
@@ -55,7 +55,8 @@ impl Session {
     pub fn runs_briefly(&self, prepared: &Prepared, parameters: &[ParamValue]) -> bool {
         let bytes: usize = parameters.iter().map(|value| value.get_buffer_memory_size()).sum();
         // What it says is all that it may do: the values are in it otherwise.
-        bytes <= VALUES_BYTES_MAX && self.is_brief(&prepared.statement)
+        let reads_row = is_short(&prepared.statement.source) && prepared.ready.as_ref().is_some_and(Ready::reads_one_row);
+        bytes <= VALUES_BYTES_MAX && (reads_row || self.is_brief(&prepared.statement))
     }
 
     /// Whether the transaction can be ended in no time, and a row be changed in it.

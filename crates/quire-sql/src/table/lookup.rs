@@ -58,8 +58,9 @@ impl Lookup<'_> {
         if self.own.truncated || unique && !found.is_empty() {
             return Ok(found);
         }
-        let hash = key.hashes(wanted)?.first().copied().unwrap_or_default();
-        for run in self.source.delta_runs(self.table, self.view, self.lsn).await.map_err(scan_error)?.iter().rev() {
+        let runs = self.source.delta_runs(self.table, self.view, self.lsn).await.map_err(scan_error)?;
+        let hash = if runs.is_empty() { 0 } else { key.hashes(wanted)?.first().copied().unwrap_or_default() };
+        for run in runs.iter().rev() {
             let most = if unique { 1 } else { usize::MAX };
             let positions = run.find(key, wanted, hash, most, |row| !self.is_deleted(row.0))?;
             let ids = positions.iter().map(|&position| run.first.0 + position as u64).collect();
