@@ -112,7 +112,8 @@ fn with_constants(expr: Expr, simplifier: &ExprSimplifier) -> Result<Expr> {
     let changed = expr.transform_down(|expr| {
         let is_whole = match &expr {
             Expr::Literal(..) | Expr::Alias(_) => false,
-            Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Eq | Operator::NotEq, .. }) => true,
+            // What is compared may be a condition with such lists itself.
+            Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Eq | Operator::NotEq, .. }) => !would_be_misread(&expr),
             other => is_constant(other),
         };
         if !is_whole {
@@ -164,7 +165,9 @@ fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
                 Transformed::new(joined(parts, op), true, TreeNodeRecursion::Jump)
             }
             Expr::InList(InList { expr, list, negated: true }) if list.len() <= COMPARED_MAX && !expr.is_volatile() => {
-                let parts = list.into_iter().map(|value| expr.as_ref().clone().not_eq(value)).collect();
+                let subject = with_unknown(*expr, schema)?;
+                let parts =
+                    list.into_iter().map(|value| Ok(subject.clone().not_eq(with_unknown(value, schema)?))).collect::<Result<_>>()?;
                 Transformed::new(joined(parts, Operator::And), true, TreeNodeRecursion::Jump)
             }
             other if is_any_text(&other) => match other {
