@@ -10,8 +10,8 @@
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
-//! answers differ, and `known` and `unevaluated` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they differ in the
-//! same way, and `findings` tells what is left as SQL that can be run by hand.
+//! answers differ, `known` and `unevaluated` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they
+//! differ in the same way, and `findings` tells what is left as SQL that can be run by hand.
 
 mod case;
 mod changes;

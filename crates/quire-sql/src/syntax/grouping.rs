@@ -219,8 +219,8 @@ fn in_set(key: &mut Expr, items: &[SelectItem]) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// `ROLLUP (s, s)` and `ROLLUP (x, (y, z))` and CUBE likewise, as their grouping sets, each with what it says twice only once: the planner would take the columns of a
-/// set for different ones, and knows no lists in ROLLUP.
+/// `ROLLUP (s, s)` and `CUBE (x, (y, z))` as their grouping sets, each with what it says twice only once: the planner would take the columns of a
+/// set for different ones, and knows no lists there.
 fn rolled_up_once(key: &mut Expr) {
     let is_cube = matches!(key, Expr::Cube(_));
     let (Expr::Rollup(parts) | Expr::Cube(parts)) = key else { return };
