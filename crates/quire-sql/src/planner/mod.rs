@@ -6,6 +6,7 @@ pub(crate) mod changed_views;
 pub(crate) mod citext;
 pub(crate) mod column_origins;
 pub(crate) mod column_pruning;
+mod compared_constants;
 pub(crate) mod comparison_keys;
 pub(crate) mod composites;
 mod constant_types;

@@ -150,8 +150,10 @@ impl VisitorMut for Rewriter {
         match expr {
             // There a set operation gets its types before anything is planned by them.
             Expr::Subquery(subquery) if matches!(innermost(subquery), SetExpr::SetOperation { .. }) => as_relation(subquery),
-            // The planner asks for the expression that IN compares with.
-            Expr::InSubquery { subquery, .. } if matches!(innermost(subquery), SetExpr::Values(_)) => as_relation(subquery),
+            // The planner asks for the expression that IN and ANY compare with.
+            Expr::InSubquery { subquery, .. } | Expr::Subquery(subquery) if matches!(innermost(subquery), SetExpr::Values(_)) => {
+                as_relation(subquery)
+            }
             _ => {}
         }
         match has_a_column(expr).and_then(|()| function_forms::distinct_rows(expr)) {
