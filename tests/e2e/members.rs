@@ -239,14 +239,8 @@ async fn quire_dev_grows_and_does_not_shrink_silently() -> Result<()> {
     quire.process().set_flag("--storage-nodes", "3")?;
     quire.restart().await?;
     let storage = quire.storage_addresses().join(",");
-    let list = || async { anyhow::Ok(program::run(&["admin", "members", "--storage", &storage]).await?.ok()?.out) };
-    let grown = async {
-        while !list().await?.contains("| 3 ") {
-            tokio::time::sleep(POLL).await;
-        }
-        anyhow::Ok(())
-    };
-    tokio::time::timeout(PATIENCE, grown).await.context("it stays alone")??;
+    let members = program::run(&["admin", "members", "--storage", &storage]).await?.ok()?.out;
+    ensure!(members.matches("| voter ").count() == 2, "it is ready before the new nodes vote:\n{members}");
     quire.connect().await?.batch_execute("INSERT INTO kept VALUES (2)").await?;
     quire.stop().await?;
 

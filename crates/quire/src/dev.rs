@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 use quire_kit::{Shutdown, clock, telemetry};
@@ -56,12 +58,17 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         compute_nodes.push(node.await?);
     }
     let parts = storage_nodes.iter().map(Supervised::readiness).chain(compute_nodes.iter().map(ComputeNode::readiness));
-    http::serve(args.http, metrics, parts.collect(), stop_compute.clone()).await?;
+    // Who changed the members before that would meet our own change half way, and end the process by it.
+    let is_joined = Arc::new(AtomicBool::new(false));
+    http::serve(args.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), stop_compute.clone()).await?;
     let run = |node: Supervised| storage_side.spawn(run_storage(node, data_dir.clone(), stop_compute.clone()));
     let running: Vec<_> = storage_nodes.into_iter().map(run).collect();
     let joined = group::join(&group, &addresses, &stop_compute).await;
     match &joined {
-        Ok(()) => announce(&args, &access, &compute_nodes, &stop_compute).await,
+        Ok(()) => {
+            is_joined.store(true, Ordering::Release);
+            announce(&args, &access, &compute_nodes, &stop_compute).await;
+        }
         Err(_) => stop_compute.trigger(),
     }
 
@@ -76,6 +83,17 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         }
     }
     ended
+}
+
+/// Not ready until all storage nodes vote.
+fn joining(is_joined: Arc<AtomicBool>) -> http::Ready {
+    http::ready(move || {
+        std::future::ready(if is_joined.load(Ordering::Acquire) {
+            Ok(())
+        } else {
+            Err("the storage nodes are joining the group".to_string())
+        })
+    })
 }
 
 /// The others go on without a node that was removed. When one cannot go on, another would not either: they are all of this version.
