@@ -31,6 +31,7 @@ pub use members::{CatchingUp, MembersWish};
 mod leader;
 
 mod snapshot;
+mod snapshot_calls;
 
 mod manifest;
 pub use manifest::{Manifest, View};

@@ -12,6 +12,8 @@ use quire_proto::v1::storage_client::StorageClient;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::snapshot_calls::SnapshotCalls;
+
 /// One message, either way: the largest commit with the manifest entries of some billion rows that it loaded, and one page that a single huge value
 /// made larger than others.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -41,11 +43,13 @@ pub(crate) struct Node {
     control: OnceLock<Result<Channel, String>>,
     /// Pages, deltas, uploads.
     bulk: OnceLock<Result<Channel, String>>,
+    pub(crate) snapshot_calls: SnapshotCalls,
 }
 
 impl Node {
     pub(crate) fn new(address: &str, trust: Option<Arc<Trust>>) -> Node {
-        Node { address: address.trim().to_string(), trust, control: OnceLock::new(), bulk: OnceLock::new() }
+        let address = address.trim().to_string();
+        Node { address, trust, control: OnceLock::new(), bulk: OnceLock::new(), snapshot_calls: SnapshotCalls::default() }
     }
 
     /// Another of the group.

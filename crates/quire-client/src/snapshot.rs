@@ -17,9 +17,7 @@ use crate::error::ClientError;
 use crate::leader::FailedKind;
 use crate::manifest::View;
 use crate::node::Node;
-
-/// Between two parts of one answer. A leader that says nothing for so long is hung or cut off.
-const PART_TIMEOUT: Duration = Duration::from_secs(4);
+use crate::snapshot_calls;
 
 /// For a storage node to note that its old rows are read.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -197,11 +195,8 @@ async fn ask(node: &Node, known: Option<&Known>) -> Result<Answer, Status> {
         known_lsn: known.map_or(0, |k| k.view.lsn.0),
         names_only: true,
     };
-    let mut client = node.storage()?;
-    let late = |_| Status::deadline_exceeded("no part of a snapshot in time");
-    let mut parts = clock::timeout(PART_TIMEOUT, client.snapshot(request)).await.map_err(late)??.into_inner();
     let mut answer: Option<Answer> = None;
-    while let Some(part) = clock::timeout(PART_TIMEOUT, parts.message()).await.map_err(late)?? {
+    for part in snapshot_calls::ask(node, request).await? {
         let answer = answer.get_or_insert_with(|| Answer {
             log_id: part.log_id.clone(),
             lsn: Lsn(part.lsn),

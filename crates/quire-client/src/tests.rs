@@ -81,6 +81,44 @@ async fn a_view_is_brought_up_to_date_in_steps() {
 }
 
 #[tokio::test]
+async fn snapshots_share_a_call_where_the_node_keeps_it_open() {
+    for (fault, calls) in [(Fault::None, 1), (Fault::EndSnapshotCalls, 3), (Fault::CallForEachSnapshot, 1)] {
+        let node = Fake::start().await;
+        node.fault(fault);
+        let client = client(&[&node]);
+        for lsn in 1..=3 {
+            assert_eq!(client.snapshot().await.unwrap().lsn, Lsn(lsn), "{fault:?}");
+        }
+        assert_eq!(node.snapshot_calls.load(SeqCst), calls, "{fault:?}");
+        let of_many_parts = StorageClient::new(vec![node.address()]).snapshot().await.unwrap();
+        assert_eq!(of_many_parts.catalog.schemas.len(), 3 + 4, "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_answer_that_was_given_up_is_not_taken_for_the_next() {
+    let node = Fake::start().await;
+    let client = StorageClient::with_deadlines(vec![node.address()], None, SHORT);
+    client.snapshot().await.unwrap();
+    node.hold_snapshots.store(true, SeqCst);
+    assert!(client.snapshot().await.is_err());
+    // The request ends a moment after its caller.
+    quire_kit::clock::sleep(Duration::from_millis(200)).await;
+    node.release_snapshots();
+    assert_eq!(client.snapshot().await.unwrap().lsn, Lsn(3));
+}
+
+#[tokio::test]
+async fn a_node_that_leads_no_more_names_its_successor_on_the_open_call() {
+    let (first, second) = (Fake::start().await, Fake::start().await);
+    let client = client(&[&first]);
+    client.snapshot().await.unwrap();
+    first.follow(&format!("2={}", second.address()));
+    client.snapshot().await.unwrap();
+    assert_eq!((first.known(), second.known()), (vec![0], vec![1]));
+}
+
+#[tokio::test]
 async fn segments_are_described_once_and_when_somebody_reads_them() {
     let node = Fake::start().await;
     let (even, odd): (Vec<u64>, Vec<u64>) = ((0..3000).map(|id| 2 * id).collect(), vec![2, 3]);

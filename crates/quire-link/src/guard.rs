@@ -36,6 +36,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Members/Invite", STORAGE),
     ("Members/List", ALL),
     ("Storage/Snapshot", NODES),
+    ("Storage/Snapshots", NODES),
     ("Storage/Commit", NODES),
     ("Storage/TransactionOutcome", NODES),
     ("Storage/Listen", NODES),

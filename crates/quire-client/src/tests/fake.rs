@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use quire_proto::v1;
 use quire_types::{
@@ -30,6 +30,10 @@ pub(super) enum Fault {
     NotYet(u128),
     /// Back-pressure holds up this transaction.
     HoldUp(u128),
+    /// Knows no calls that stay open.
+    CallForEachSnapshot,
+    /// Ends them after one answer.
+    EndSnapshotCalls,
     NeverAnswerPages,
     FailUploads,
     Full,
@@ -39,6 +43,8 @@ pub(super) enum Fault {
 pub(super) struct Inner {
     pub(super) hold_snapshots: AtomicBool,
     pub(super) snapshots: AtomicUsize,
+    /// Calls for snapshots that were to stay open.
+    pub(super) snapshot_calls: AtomicUsize,
     pub(super) page_requests: AtomicUsize,
     /// How many segments each request asked to describe.
     pub(super) described: Mutex<Vec<usize>>,
@@ -113,6 +119,7 @@ impl Fake {
         let inner = Arc::new(Inner {
             hold_snapshots: AtomicBool::new(false),
             snapshots: AtomicUsize::new(0),
+            snapshot_calls: AtomicUsize::new(0),
             page_requests: AtomicUsize::new(0),
             described: Mutex::default(),
             named: Mutex::default(),
@@ -226,6 +233,7 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[tonic::async_trait]
 impl v1::storage_server::Storage for Service {
     type SnapshotStream = Replies<v1::SnapshotReply>;
+    type SnapshotsStream = Replies<v1::SnapshotReply>;
     type PastStream = Replies<v1::PastReply>;
     type ListenStream = Replies<v1::ListenReply>;
     type ReadDeltasStream = Replies<v1::ReadDeltasReply>;
@@ -252,6 +260,7 @@ impl v1::storage_server::Storage for Service {
                         log_id: state.log_id.clone(),
                         lsn: state.lsn,
                         full,
+                        continues: lsn < state.lsn,
                         changes: vec![v1::Change::from(&change)],
                         segments: Some(self.0.named.lock().clone())
                             .filter(|named| full && lsn == 1 && !named.ids.is_empty())
@@ -268,6 +277,20 @@ impl v1::storage_server::Storage for Service {
             released.await;
         }
         Ok(Response::new(futures::stream::iter(parts).boxed()))
+    }
+
+    async fn snapshots(&self, request: Request<Streaming<v1::SnapshotRequest>>) -> Result<Response<Self::SnapshotsStream>, Status> {
+        self.0.snapshot_calls.fetch_add(1, SeqCst);
+        if self.0.faulty(Fault::CallForEachSnapshot) {
+            return Err(Status::unimplemented("an earlier version"));
+        }
+        let most = if self.0.faulty(Fault::EndSnapshotCalls) { 1 } else { usize::MAX };
+        let service = self.clone();
+        let replies = request.into_inner().take(most).and_then(move |request| {
+            let service = service.clone();
+            async move { Ok(service.snapshot(Request::new(request)).await?.into_inner()) }
+        });
+        Ok(Response::new(replies.try_flatten().boxed()))
     }
 
     async fn past(&self, _: Request<v1::PastRequest>) -> Result<Response<Self::PastStream>, Status> {

@@ -37,6 +37,7 @@ pub(crate) fn of(since: Since, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Ite
         bytes += length;
         last.segments.push(segments);
     }
+    parts.iter_mut().for_each(|part| part.continues = true);
     last.rows = rows;
     parts.push(last);
     parts.into_iter()
@@ -94,6 +95,7 @@ mod tests {
             assert_eq!(parts.len(), messages);
             assert_eq!(parts.iter().map(|part| part.changes.len()).sum::<usize>(), count, "all are there");
             assert!(parts.iter().all(|part| part.encoded_len() <= PART_BYTES + 1024));
+            assert_eq!(parts.iter().position(|part| !part.continues), Some(messages - 1));
             assert_eq!(parts.iter().map(|part| part.rows.len()).collect::<Vec<_>>(), [vec![0; messages - 1], vec![1]].concat());
         }
     }

@@ -4,14 +4,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use quire_kit::{Shutdown, clock, task};
 use quire_objects::Objects;
 use quire_proto::v1;
 use quire_types::{COMMIT_BYTES_MAX, Commit, LogTime, Lsn, Outcome, RowId, TableId, TxnId};
 use tokio::sync::{RwLock, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::decisions::Decisions;
 use super::{descriptions, listen, propose_status};
@@ -44,7 +44,7 @@ pub(crate) struct StorageService {
     replica: Arc<Replica>,
     decisions: Arc<Decisions>,
     guards: Guards,
-    /// Ends those who listen.
+    /// Ends the calls that stay open.
     stopping: Shutdown,
 }
 
@@ -81,6 +81,20 @@ impl StorageService {
         self.replica.linearize().await.map_err(propose_status)?;
         let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
         since.ok_or_else(|| Status::unavailable("the log is being set up"))
+    }
+
+    async fn snapshot_parts(&self, request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
+        let began = clock::now();
+        let known_lsn = request.known_lsn;
+        let result = self.take_snapshot(request).await;
+        let milliseconds = clock::since(began).as_secs_f64() * 1e3;
+        match &result {
+            Ok(since) => tracing::debug!(rpc = "snapshot", known_lsn, lsn = since.lsn.0, full = since.full, milliseconds, outcome = "ok"),
+            Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
+        }
+        let since = result?;
+        let rows = rows_along(&since);
+        Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(Ok))))
     }
 
     /// An earlier point, or in words why there is none.
@@ -190,24 +204,29 @@ fn reply(answers: &[Answer]) -> v1::CommitReply {
 #[tonic::async_trait]
 impl v1::storage_server::Storage for StorageService {
     type SnapshotStream = Parts<v1::SnapshotReply>;
+    type SnapshotsStream = Parts<v1::SnapshotReply>;
     type PastStream = Parts<v1::PastReply>;
     type ListenStream = Parts<v1::ListenReply>;
     type ReadDeltasStream = Parts<v1::ReadDeltasReply>;
     type DescribeSegmentsStream = Parts<v1::DescribeSegmentsReply>;
 
     async fn snapshot(&self, request: Request<v1::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
-        let began = clock::now();
-        let request = request.into_inner();
-        let known_lsn = request.known_lsn;
-        let result = self.take_snapshot(request).await;
-        let milliseconds = clock::since(began).as_secs_f64() * 1e3;
-        match &result {
-            Ok(since) => tracing::debug!(rpc = "snapshot", known_lsn, lsn = since.lsn.0, full = since.full, milliseconds, outcome = "ok"),
-            Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
-        }
-        let since = result?;
-        let rows = rows_along(&since);
-        Ok(Response::new(Box::pin(futures::stream::iter(parts::of(since, rows).map(Ok)))))
+        Ok(Response::new(self.snapshot_parts(request.into_inner()).await?))
+    }
+
+    async fn snapshots(&self, request: Request<Streaming<v1::SnapshotRequest>>) -> Result<Response<Self::SnapshotsStream>, Status> {
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.ok_or_else(|| Status::invalid_argument("no snapshot is asked for"))?;
+        let first = self.snapshot_parts(first).await?;
+        // A call that stays open would hold up the node's stop.
+        let stopping = self.stopping.clone();
+        let requests = requests.take_until(async move { stopping.triggered().await });
+        let service = Arc::new(self.clone());
+        let later = requests.and_then(move |request| {
+            let service = service.clone();
+            async move { service.snapshot_parts(request).await }
+        });
+        Ok(Response::new(Box::pin(first.chain(later.try_flatten()))))
     }
 
     async fn past(&self, request: Request<v1::PastRequest>) -> Result<Response<Self::PastStream>, Status> {
