@@ -4,6 +4,11 @@ use std::io::IsTerminal;
 
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format;
+
+use json_lines::JsonLines;
+
+mod json_lines;
 
 /// Libraries that say at every heartbeat what we say once, or every NOTICE that a server sends. In a clean stop the parts of openraft end one after the other, and each says at ERROR
 /// that the next one is gone; that its core ended without being told to is said by the storage node.
@@ -17,7 +22,10 @@ pub fn init_logging() {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // It would say so on standard error, with a macro that panics, when standard error is what cannot be written to.
     let builder = builder.log_internal_errors(false);
-    let started = if std::io::stderr().is_terminal() { builder.try_init() } else { builder.json().flatten_event(true).try_init() };
+    let started = match std::io::stderr().is_terminal() {
+        true => builder.try_init(),
+        false => builder.json().event_format(JsonLines(format().json().flatten_event(true))).try_init(),
+    };
     if started.is_err() {
         tracing::debug!("logging was already started");
     }
