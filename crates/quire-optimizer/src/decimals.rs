@@ -156,6 +156,7 @@ impl NarrowDecimals {
 }
 
 /// A product of two 64-bit numbers has no more than 128 bits.
+#[inline]
 fn scaled(value: i64, by: i64) -> i128 {
     i128::from(value) * i128::from(by)
 }

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use arrow::array::{Array, ArrayRef};
-use arrow::buffer::BooleanBuffer;
+use arrow::buffer::{BooleanBuffer, Buffer};
 use parking_lot::Mutex;
 
 use crate::morsel::Keys;
@@ -92,7 +92,7 @@ impl BuildKeys {
     /// What is out of bounds is not asked for.
     fn set(&self, words: &[AtomicU64], keys: impl Iterator<Item = i64>) {
         for key in keys {
-            let place = self.place(key);
+            let place = place(key, self.base);
             if place < self.numbers {
                 let (word, bit) = (&words[place / 64], 1 << (place % 64));
                 if word.load(Ordering::Relaxed) & bit == 0 {
@@ -100,10 +100,6 @@ impl BuildKeys {
                 }
             }
         }
-    }
-
-    fn place(&self, key: i64) -> usize {
-        key.wrapping_sub(self.base) as u64 as usize
     }
 
     /// A part of the build side has been read to its end.
@@ -137,16 +133,30 @@ impl BuildKeys {
             return None;
         }
         let words = self.words.get().map(Vec::as_slice).unwrap_or_default();
-        let is_key = |key: i64| {
-            let place = self.place(key);
-            place >= self.numbers || words.get(place / 64).is_some_and(|word| word.load(Ordering::Relaxed) >> (place % 64) & 1 == 1)
-        };
         Some(match Keys::of(column)? {
-            Keys::Small(keys) => BooleanBuffer::collect_bool(keys.len(), |row| is_key(keys[row].into())),
-            Keys::Medium(keys) => BooleanBuffer::collect_bool(keys.len(), |row| is_key(keys[row].into())),
-            Keys::Large(keys) => BooleanBuffer::collect_bool(keys.len(), |row| is_key(keys[row])),
+            Keys::Small(keys) => self.among(words, keys),
+            Keys::Medium(keys) => self.among(words, keys),
+            Keys::Large(keys) => self.among(words, keys),
         })
     }
+
+    /// A word of the result at a time, so that nothing but the key and its bit is loaded for a row.
+    fn among<T: Copy + Into<i64>>(&self, words: &[AtomicU64], keys: &[T]) -> BooleanBuffer {
+        let (base, numbers) = (self.base, self.numbers);
+        // In the lowest bit.
+        let is_key = |key: T| match place(key.into(), base) {
+            place if place >= numbers => 1,
+            place => words.get(place / 64).map_or(0, |word| word.load(Ordering::Relaxed) >> (place % 64)),
+        };
+        let word = |keys: &[T]| (keys.iter().fold(0, |word: u64, key| word >> 1 | is_key(*key) << 63) >> (64 - keys.len())).to_le();
+        BooleanBuffer::new(Buffer::from_vec(keys.chunks(64).map(word).collect()), 0, keys.len())
+    }
+}
+
+/// The number of a key's bit; beyond all for one below the base.
+#[inline]
+fn place(key: i64, base: i64) -> usize {
+    key.wrapping_sub(base) as u64 as usize
 }
 
 impl fmt::Debug for BuildKeys {

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use arrow::array::{Array, ArrayRef, BooleanArray, BooleanBufferBuilder};
-use arrow::buffer::BooleanBuffer;
+use arrow::array::{Array, ArrayRef, BooleanArray};
+use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion_common::cast::as_boolean_array;
@@ -157,14 +157,18 @@ pub(crate) fn truth(result: ArrayRef) -> Result<BooleanBuffer, ScanError> {
 
 /// Spreads `passed` (a bit for each set bit of `mask`) back over the positions of `mask`.
 fn scatter(mask: &BooleanBuffer, passed: &BooleanBuffer) -> BooleanBuffer {
-    let mut out = BooleanBufferBuilder::new(mask.len());
-    out.append_n(mask.len(), false);
-    for (i, position) in mask.set_indices().enumerate() {
-        if passed.value(i) {
-            out.set_bit(position, true);
+    let mut passed = passed.iter();
+    // Without a branch on what has passed: that cannot be foreseen.
+    let spread = |mut left: u64| {
+        let mut word = 0;
+        while left != 0 {
+            let lowest = left & left.wrapping_neg();
+            word |= lowest * u64::from(passed.next().unwrap_or(false));
+            left ^= lowest;
         }
-    }
-    out.finish()
+        word.to_le()
+    };
+    BooleanBuffer::new(Buffer::from_vec(mask.bit_chunks().iter_padded().map(spread).collect()), 0, mask.len())
 }
 
 #[cfg(test)]
@@ -178,5 +182,11 @@ mod tests {
         let passed = BooleanBuffer::from_iter([true, false, true]);
         let expected = BooleanBuffer::from_iter([false, true, false, false, true]);
         assert_eq!(scatter(&mask, &passed), expected);
+        for (offset, length) in [(0, 0), (0, 64), (3, 128), (5, 200)] {
+            let mask = BooleanBuffer::collect_bool(offset + length, |row| row % 3 != 0).slice(offset, length);
+            let passed = BooleanBuffer::collect_bool(1 + mask.count_set_bits(), |i| i % 2 == 1).slice(1, mask.count_set_bits());
+            let spread = scatter(&mask, &passed);
+            assert!(spread.len() == length && spread.set_indices().eq(mask.set_indices().step_by(2)), "{offset}, {length}");
+        }
     }
 }
