@@ -21,11 +21,10 @@ use quire_walk::Walk;
 
 use crate::planner::exact_operands::operator;
 use crate::planner::operands::operand_field;
+use crate::planner::type_coercion::CHOOSING;
 
 /// Digits that 128 bits hold whatever they are.
 const DIGITS_MAX: u8 = 38;
-/// Functions that give one of their arguments, as it is.
-const CHOOSING: [&str; 3] = ["coalesce", "greatest", "least"];
 /// Functions of a numeric whose result has other digits than it.
 const ROUNDING: [&str; 2] = ["round", "trunc"];
 
