@@ -123,7 +123,18 @@ impl Connection {
 
     async fn converse(&mut self) -> Result<(), WireError> {
         self.ready().await?;
-        while let Some(incoming) = self.listen().await? {
+        loop {
+            // Most messages come with the one before.
+            let incoming = match self.wire.at_hand()? {
+                Some(incoming) => {
+                    self.silence = None;
+                    incoming
+                }
+                None => match self.listen().await? {
+                    Some(incoming) => incoming,
+                    None => return Ok(()),
+                },
+            };
             if self.skipping && !incoming.ends_skipping() {
                 continue;
             }
@@ -175,7 +186,6 @@ impl Connection {
                 self.wire.flush().await?;
             }
         }
-        Ok(())
     }
 
     /// The client's next message. Meanwhile it is told what others notify it of, while it is in no transaction.
@@ -293,7 +303,7 @@ impl Connection {
             let summary = statement.summary();
             let is_brief = self.session.is_brief(&statement);
             let outcome = match statement.portal_command().filter(|(name, _)| self.extended.has(name)) {
-                Some((portal, command)) => self.on_portal(portal, command).await?,
+                Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await?,
                 None => match self.guarded(is_brief, |session| session.run(statement).boxed()).await? {
                     Ok(response) => self.respond(response).await?,
                     Err(error) => Err(error),
@@ -406,8 +416,8 @@ impl Connection {
                     Err(error) => Ok(Err(error)),
                 }
             }
-            Response::CopyIn(copy) => copy::copy_in(self, copy).await,
-            Response::CopyOut(copy) => copy::copy_out(self, copy).await,
+            Response::CopyIn(copy) => Box::pin(copy::copy_in(self, copy)).await,
+            Response::CopyOut(copy) => Box::pin(copy::copy_out(self, copy)).await,
         }
     }
 

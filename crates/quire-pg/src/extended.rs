@@ -340,8 +340,8 @@ impl Connection {
                 self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
                 Ok(Ok(Some(Done { tag: None, rows: 0 })))
             }
-            Ok(Response::CopyIn(copy)) => Ok(copy::copy_in(self, copy).await?.map(Some)),
-            Ok(Response::CopyOut(copy)) => Ok(copy::copy_out(self, copy).await?.map(Some)),
+            Ok(Response::CopyIn(copy)) => Ok(Box::pin(copy::copy_in(self, copy)).await?.map(Some)),
+            Ok(Response::CopyOut(copy)) => Ok(Box::pin(copy::copy_out(self, copy)).await?.map(Some)),
         }
     }
 

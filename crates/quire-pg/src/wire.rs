@@ -94,15 +94,18 @@ impl Wire {
     /// The next message; `None` when the client has closed the connection between messages. Loses nothing when dropped.
     pub(crate) async fn read(&mut self) -> Result<Option<Incoming>, WireError> {
         loop {
-            if let Some(incoming) =
-                frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)?
-            {
+            if let Some(incoming) = self.at_hand()? {
                 return Ok(Some(incoming));
             }
             if self.fill().await? == 0 {
                 return if self.input.is_empty() { Ok(None) } else { Err(WireError::Io(io::ErrorKind::UnexpectedEof.into())) };
             }
         }
+    }
+
+    /// The next message, if all of it has been read from the socket.
+    pub(crate) fn at_hand(&mut self) -> Result<Option<Incoming>, WireError> {
+        frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)
     }
 
     /// The first message, which has no type byte; `None` when the client has gone.

@@ -6,10 +6,11 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quire_kit::cancel::{self, Cancel};
 use quire_kit::task::JoinHandle;
@@ -185,16 +186,23 @@ impl Lifetime {
             true => items,
             false => self.stop.0.cancel.within(|| threads::stream_apart("result", items)).boxed(),
         };
-        stream::unfold(Some((items, self)), |state| async move {
-            let (mut items, lifetime) = state?;
-            tokio::select! {
-                biased;
-                error = lifetime.stop.stopped() => Some((Err(error), None)),
-                item = items.next() => match item? {
-                    Ok(item) => Some((Ok(item), Some((items, lifetime)))),
-                    Err(error) => Some((Err(error), None)),
+        let stop = self.stop.clone();
+        let mut stopped = async move { stop.stopped().await }.boxed();
+        let mut running = Some((items, self));
+        stream::poll_fn(move |context| {
+            let Some((items, lifetime)) = &mut running else { return Poll::Ready(None) };
+            // To look costs less than to begin waiting, and most items are there.
+            let item = match lifetime.stop.0.stopped.is_triggered() {
+                true => Some(Err(lifetime.stop.reason())),
+                false => match items.poll_next_unpin(context) {
+                    Poll::Ready(item) => item,
+                    Poll::Pending => Some(Err(ready!(stopped.poll_unpin(context)))),
                 },
+            };
+            if !matches!(item, Some(Ok(_))) {
+                running = None;
             }
+            Poll::Ready(item)
         })
         .boxed()
     }

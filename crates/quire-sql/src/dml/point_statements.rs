@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use arrow::array::{ArrayRef, Int64Array, UInt32Array};
 use arrow::compute::take_record_batch;
-use arrow::datatypes::{Field, Schema};
+use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
@@ -22,6 +22,7 @@ use quire_types::{ColumnId, SqlType, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::{datafusion_error, scan_error};
+use crate::base::result::OutputColumn;
 use crate::dml::response::Response;
 use crate::execution::guarded_operators::are_small;
 use crate::names::resolver::Resolver;
@@ -133,10 +134,15 @@ impl StatementContext {
         let schema = Arc::new(table.arrow_schema().project(&columns).map_err(arrow_error)?);
         let names = name_columns(&mut statement.clone());
         let output = Arc::new(query::output_columns(&schema, &names));
+        Ok(Some(self.found_response(found, schema, output)))
+    }
+
+    /// Rows that were found, as the result of a SELECT.
+    pub(crate) fn found_response(&self, found: Vec<Found>, schema: SchemaRef, output: Arc<Vec<OutputColumn>>) -> Response {
         let is_small = are_small(found.iter().map(|found| &found.rows));
         let batches: Vec<_> = found.into_iter().map(|found| Ok(found.rows)).collect();
         let stream = Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(batches)));
-        Ok(Some(Response::Rows(self.rows(output, stream, "SELECT", true).at_hand(is_small))))
+        Response::Rows(self.rows(output, stream, "SELECT", true).at_hand(is_small))
     }
 
     pub(crate) async fn find_rows(&self, table: &Arc<TableDef>, wanted: &RowsByKey, columns: &[usize]) -> Result<Vec<Found>, SqlError> {

@@ -12,7 +12,6 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Delete, Expr, FromTable, Ident, Insert, ObjectName, SetExpr, Statement, TableFactor, TableWithJoins, UnaryOperator,
     Update, Value,
@@ -34,7 +33,6 @@ use crate::dml::response::Response;
 use crate::dml::returning::Written;
 use crate::dml::set_clause::assigned;
 use crate::dml::update_delete::Around;
-use crate::execution::guarded_operators::are_small;
 use crate::names::columns::named_columns;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
@@ -429,19 +427,27 @@ impl StatementContext {
         let Some(table) = self.still_meant(ready).filter(|table| table.stands_alone() && !self.cell.is_restricted(table)) else {
             return Ok(None);
         };
-        let written = match &ready.what {
-            What::Select { rows, columns, output } => {
-                let Some(wanted) = rows.named(parameters) else { return Ok(None) };
-                let found = self.find_rows(&table, &wanted, columns).await?;
-                let schema = match found.first() {
-                    Some(found) => found.rows.schema(),
-                    None => Arc::new(table.arrow_schema().project(columns).map_err(arrow_error)?),
-                };
-                let is_small = are_small(found.iter().map(|found| &found.rows));
-                let batches: Vec<_> = found.into_iter().map(|found| Ok(found.rows)).collect();
-                let stream = Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(batches)));
-                return Ok(Some(Response::Rows(self.rows(output.clone(), stream, "SELECT", true).at_hand(is_small))));
-            }
+        let What::Select { rows, columns, output } = &ready.what else {
+            return Box::pin(self.change_ready(table, &ready.what, parameters, transaction)).await;
+        };
+        let Some(wanted) = rows.named(parameters) else { return Ok(None) };
+        let found = self.find_rows(&table, &wanted, columns).await?;
+        let schema = match found.first() {
+            Some(found) => found.rows.schema(),
+            None => Arc::new(table.arrow_schema().project(columns).map_err(arrow_error)?),
+        };
+        Ok(Some(self.found_response(found, schema, output.clone())))
+    }
+
+    async fn change_ready(
+        &mut self,
+        table: Arc<TableDef>,
+        what: &What,
+        parameters: &[ParamValue],
+        transaction: &mut Transaction,
+    ) -> Result<Option<Response>, SqlError> {
+        let written = match what {
+            What::Select { .. } => return Ok(None),
             What::Update { rows, set, values } => {
                 let Some(wanted) = rows.named(parameters) else { return Ok(None) };
                 let all: Vec<usize> = (0..table.columns.len()).collect();

@@ -75,8 +75,8 @@ impl StatementContext {
             let tag = if what == "INSERT" { format!("INSERT 0 {count}") } else { format!("{what} {count}") };
             return Ok(Response::Complete(tag));
         };
-        let planned = self.plan_returning(returning, rows).await?;
-        let (_, stream) = query::start_result(&self.context, &planned).await?;
+        let planned = Box::pin(self.plan_returning(returning, rows)).await?;
+        let (_, stream) = Box::pin(query::start_result(&self.context, &planned)).await?;
         Ok(Response::Rows(self.rows(planned.columns, stream, what, true)))
     }
 

@@ -21,7 +21,13 @@ pub(crate) const AS_OF: &str = "quire.as_of";
 impl Session {
     /// A snapshot for a transaction: of now, or of the point that it reads.
     pub(crate) async fn snapshot_at(&self, point: Option<PastPoint>) -> Result<Arc<View>, SqlError> {
-        let Some(point) = point else { return self.snapshot().await };
+        match point {
+            None => self.snapshot().await,
+            Some(point) => Box::pin(self.past_snapshot(point)).await,
+        }
+    }
+
+    async fn past_snapshot(&self, point: PastPoint) -> Result<Arc<View>, SqlError> {
         let client = &self.statement.engine.client;
         let now = client.snapshot().await.map_err(client_error)?;
         let past = client.past(point).await.map_err(client_error)?;

@@ -32,7 +32,7 @@ use crate::syntax::short_texts::is_short;
 use crate::syntax::source_text::SourceText;
 use crate::syntax::{bound_parameters, long_names};
 use crate::transaction::open_sessions::{self, Entered, OpenSession};
-use crate::transaction::statement_shape::LastShape;
+use crate::transaction::statement_shape::LastShapes;
 use crate::transaction::temporary_tables::TempObjects;
 
 /// One connection's state.
@@ -53,7 +53,7 @@ pub struct Session {
     pub(crate) advisory_locks: AdvisoryLocks,
     /// The text of the statement under way, for the positions in errors.
     pub(crate) source: SourceText,
-    shape: LastShape,
+    shapes: LastShapes,
     pub(super) cancel: CancelHandle,
     /// What others see of it.
     pub(crate) listed: Entered,
@@ -98,7 +98,7 @@ impl Session {
             cursors: Cursors::new(),
             advisory_locks: AdvisoryLocks::default(),
             source: SourceText::default(),
-            shape: LastShape::default(),
+            shapes: LastShapes::default(),
             cancel,
             listed,
             temp: TempObjects::default(),
@@ -150,7 +150,7 @@ impl Session {
     /// it failed.
     pub fn take_work(&mut self, seconds: f64, rows: Option<u64>) -> Work {
         let work = std::mem::take(&mut self.statement.work).figures();
-        if let (Some(rows), Some(shape)) = (rows, self.shape.get())
+        if let (Some(rows), Some(shape)) = (rows, self.shapes.latest())
             && let Ok(identity) = self.statement.cell.identity()
         {
             self.statement.engine.open_sessions.statements.add(
@@ -278,7 +278,7 @@ impl Session {
         // A session that waits for its client does not keep a text.
         let source = std::mem::take(&mut self.source);
         match ended {
-            Ok(_) => self.shape.note(&source),
+            Ok(_) => self.shapes.note(&source),
             Err(_) => self.fail(),
         }
         self.settle_advisory_locks().await;

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use quire_kit::cancel;
 
 use crate::SqlError;
+use crate::base::result::ParamValue;
 use crate::ddl::policies::changes_policies;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;
@@ -15,7 +16,7 @@ use crate::names::now_literals::is_kept;
 use crate::names::required_rights::selected;
 use crate::planner::query;
 use crate::session::connection::Session;
-use crate::session::prepared::Job;
+use crate::session::prepared::{Job, Prepared};
 use crate::session::transaction_block::{Block, is_transaction_control, leaves_failure};
 use crate::session::{explain, notifications, prepared_statements, show};
 use crate::syntax::access::AccessStatement;
@@ -134,34 +135,50 @@ impl Session {
 
     pub(super) async fn step(&mut self, job: Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.is_in_block = !matches!(self.block, Block::None);
-        let statement = match job {
-            Job::Statement(statement) => *statement,
-            Job::Pg(statement) => {
-                return match statement.as_ref() {
-                    PgStatement::Copy(copy) if !copy.is_from => Box::pin(self.copy_to(copy, transaction)).await,
-                    PgStatement::CreateSchema(made) => Box::pin(self.create_filled_schema(made, transaction)).await,
-                    other => Box::pin(self.statement.run_pg(other, transaction)).await,
-                };
-            }
+        // Each way is boxed by itself: a statement that is ready would be slowed by copies of room for the others.
+        match job {
+            Job::Statement(statement) => Box::pin(self.run_notifying(statement, transaction)).await,
+            Job::Pg(statement) => Box::pin(self.run_own(&statement, transaction)).await,
             Job::Ready { prepared, parameters } => {
                 self.statement.allow(&prepared.wants, transaction).await?;
                 if let Some(ready) = &prepared.ready
-                    && let Some(response) = Box::pin(self.statement.run_ready(ready, &parameters, transaction)).await?
+                    && let Some(response) = self.statement.run_ready(ready, &parameters, transaction).await?
                 {
                     return Ok(response);
                 }
-                // It goes the way of all statements, on a snapshot of its own.
-                if transaction.is_at_hand() {
-                    transaction.refresh(self.snapshot().await?)?;
-                    self.statement.cell.set(transaction.scope());
-                }
-                let statement = prepared.statement.command.sql().ok_or_else(|| SqlError::internal("what is ready is no statement"))?;
-                bound_parameters::with_values(statement.clone(), &prepared.parameters, &parameters)?
+                Box::pin(self.run_unready(&prepared, &parameters, transaction)).await
             }
-        };
+        }
+    }
+
+    async fn run_own(&mut self, statement: &PgStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        match statement {
+            PgStatement::Copy(copy) if !copy.is_from => Box::pin(self.copy_to(copy, transaction)).await,
+            PgStatement::CreateSchema(made) => Box::pin(self.create_filled_schema(made, transaction)).await,
+            other => Box::pin(self.statement.run_pg(other, transaction)).await,
+        }
+    }
+
+    /// What was ready goes the way of all statements, on a snapshot of its own.
+    async fn run_unready(
+        &mut self,
+        prepared: &Prepared,
+        values: &[ParamValue],
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
+        if transaction.is_at_hand() {
+            transaction.refresh(self.snapshot().await?)?;
+            self.statement.cell.set(transaction.scope());
+        }
+        let statement = prepared.statement.command.sql().ok_or_else(|| SqlError::internal("what is ready is no statement"))?;
+        let statement = Box::new(bound_parameters::with_values(statement.clone(), &prepared.parameters, values)?);
+        self.run_notifying(statement, transaction).await
+    }
+
+    async fn run_notifying(&mut self, statement: Box<Statement>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let notifies = notifications::notifies(&statement);
         self.statement.cell.saying.lock().clear();
-        let response = Box::pin(self.run_statement(statement, transaction)).await?;
+        let response = Box::pin(self.run_statement(*statement, transaction)).await?;
         Box::pin(self.with_notifications(response, notifies, transaction)).await
     }
 

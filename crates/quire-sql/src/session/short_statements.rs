@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Delete, Expr, FromTable, Ident, Insert, Query, SetExpr, Statement, TableFactor, TableObject, TableWithJoins,
     UnaryOperator, Update,
 };
-use quire_types::{Catalog, ConstraintKind, Generated, TableDef};
+use quire_types::{ConstraintKind, Generated, TableDef};
 
 use crate::base::result::ParamValue;
 use crate::dml::point_statements::conjuncts;
@@ -80,7 +80,7 @@ impl Session {
         names_row(selection, &table, &alias)
             && has_columns_only(&table)
             && !table.constraints.iter().any(|constraint| matches!(constraint.kind, ConstraintKind::ForeignKey { .. }))
-            && !is_referenced(&table, &self.statement.cell.get().catalog)
+            && self.statement.engine.references.to(table.id, &self.statement.cell.catalog()).is_empty()
             && self.ends_briefly()
     }
 
@@ -142,9 +142,4 @@ fn has_columns_only(table: &TableDef) -> bool {
             .columns
             .iter()
             .all(|column| column.default.as_ref().is_none_or(is_cheap) && !matches!(column.generated, Some(Generated::Stored(_))))
-}
-
-fn is_referenced(table: &TableDef, catalog: &Catalog) -> bool {
-    let refers = |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if *references == table.id);
-    catalog.tables.values().any(|other| other.constraints.iter().any(|constraint| refers(&constraint.kind)))
 }

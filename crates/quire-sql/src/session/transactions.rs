@@ -165,17 +165,19 @@ impl Session {
         }
         let said = std::mem::take(&mut transaction.said);
         let listens = if said.is_empty() { None } else { Some(Box::pin(self.begin_listening(said)).await?) };
-        let committed = self.commit_changes(transaction).await;
+        let committed = match transaction.has_changes() {
+            true => Box::pin(self.commit_changes(transaction)).await,
+            false => {
+                self.temp = transaction.temp();
+                Ok(())
+            }
+        };
         self.end_listening(listens, committed.is_ok());
         committed
     }
 
     async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
         let temp = transaction.temp();
-        if !transaction.has_changes() {
-            self.temp = temp;
-            return Ok(());
-        }
         if self.advisory_locks.are_held() {
             // What they guarded while the statement ran, they must still guard.
             Box::pin(self.confirm_advisory_locks()).await?;

@@ -203,7 +203,7 @@ async fn columns(
     }
     if !missing.is_empty() {
         let read = missing.iter().map(|&i| source.column(segment, row_group, &table.columns[positions[i]]));
-        let read = futures::future::try_join_all(read).await.map_err(scan_error)?;
+        let read = Box::pin(futures::future::try_join_all(read)).await.map_err(scan_error)?;
         for (i, (array, _, _)) in missing.into_iter().zip(read) {
             columns[i] = Some(array);
         }
@@ -222,7 +222,7 @@ pub(crate) async fn matching(
     row_group: usize,
 ) -> Result<Vec<usize>, SqlError> {
     if key.is_hashed() {
-        return key.hashed_matches(table, wanted, segment, row_group, source).await;
+        return Box::pin(key.hashed_matches(table, wanted, segment, row_group, source)).await;
     }
     let columns = columns(source, table, segment, row_group, &key.positions).await?;
     let columns = unpacked(columns, wanted.schema_ref().fields().iter().map(|field| field.data_type()))?;

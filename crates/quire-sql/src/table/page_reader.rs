@@ -165,7 +165,7 @@ impl PageColumns {
                 return Ok(runs);
             }
             let failed = |reason: String| ScanError::Delta { table: table.name.clone(), reason };
-            let streams = self.client.deltas(table.id, &missing, lsn).await.map_err(|e| failed(e.to_string()))?;
+            let streams = Box::pin(self.client.deltas(table.id, &missing, lsn)).await.map_err(|e| failed(e.to_string()))?;
             let mut batches = Vec::with_capacity(missing.len());
             for (delta, stream) in missing.into_iter().zip(streams) {
                 let Some(bytes) = stream else { return Err(ScanError::SnapshotTooOld { table: table.name.clone() }) };

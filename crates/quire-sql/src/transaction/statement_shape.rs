@@ -8,6 +8,8 @@ use crate::syntax::source_text::{Remembered, SourceText};
 
 /// Bytes of the text that are kept; the rest still tells shapes apart.
 const TEXT_BYTES_MAX: usize = 4 << 10;
+/// Shapes that a session keeps: the statements of a usual transaction.
+const SHAPES_MAX: usize = 8;
 
 /// The same for statements that differ in constants only.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,22 +36,26 @@ impl Shape {
     }
 }
 
-/// The shape of a session's last statement. One that is prepared comes again, and its shape need not be found again.
+/// The shapes of a session's last statements. Those that are prepared come again, and their shapes need not be found again.
 #[derive(Default)]
-pub(crate) struct LastShape {
-    text: Remembered,
-    shape: Option<Shape>,
+pub(crate) struct LastShapes {
+    /// The latest first.
+    known: Vec<(Remembered, Shape)>,
 }
 
-impl LastShape {
+impl LastShapes {
     pub(crate) fn note(&mut self, text: &SourceText) {
-        if !self.text.is(text) {
-            *self = LastShape { text: text.remembered(), shape: Some(Shape::of(text)) };
+        match self.known.iter().position(|(known, _)| known.is(text)) {
+            Some(place) => self.known[..=place].rotate_right(1),
+            None => {
+                self.known.truncate(SHAPES_MAX - 1);
+                self.known.insert(0, (text.remembered(), Shape::of(text)));
+            }
         }
     }
 
-    pub(crate) fn get(&self) -> Option<&Shape> {
-        self.shape.as_ref()
+    pub(crate) fn latest(&self) -> Option<&Shape> {
+        self.known.first().map(|(_, shape)| shape)
     }
 }
 
@@ -138,7 +144,20 @@ fn quoted(text: &str, at: usize, backslashes: bool) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::Shape;
+    use std::sync::Arc;
+
+    use super::{LastShapes, SHAPES_MAX, Shape, SourceText};
+
+    #[test]
+    fn the_latest_shape_is_that_of_the_latest_text() {
+        let texts: Vec<SourceText> = (0..=SHAPES_MAX).map(|n| Arc::<str>::from(format!("SELECT a{n}")).into()).collect();
+        let mut shapes = LastShapes::default();
+        for n in [0, 1, 2, 0, 0, 2].into_iter().chain(0..=SHAPES_MAX).chain([0, 2]) {
+            shapes.note(&texts[n]);
+            assert_eq!(shapes.latest(), Some(&Shape::of(&texts[n])));
+        }
+        assert_eq!(shapes.known.len(), SHAPES_MAX);
+    }
 
     #[test]
     fn constants_blanks_and_comments_make_no_difference() {
