@@ -113,6 +113,8 @@ async fn a_node_that_leads_no_more_names_its_successor_on_the_open_call() {
     let (first, second) = (Fake::start().await, Fake::start().await);
     let client = client(&[&first]);
     client.snapshot().await.unwrap();
+    // Fakes share no log: this one tells its own from the beginning.
+    second.replace_log("another");
     first.follow(&format!("2={}", second.address()));
     client.snapshot().await.unwrap();
     assert_eq!((first.known(), second.known()), (vec![0], vec![1]));

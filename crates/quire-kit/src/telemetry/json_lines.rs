@@ -116,7 +116,7 @@ mod tests {
         let (text, error) = ("\"é\"\n\\\u{1}", io::Error::other("no \"room\""));
         tracing::info!(target: "quire::statement", text, none = None::<u64>, some = Some(1u64), less = -1, half = 0.5, nan = f64::NAN);
         tracing::warn!(yes = true, %error, debug = ?[text], wide = u128::MAX, cause = &error as &dyn std::error::Error, "{text} said");
-        tracing::info_span!("task", name = text).in_scope(|| tracing::error!("within"));
+        tracing::info_span!("task", name = text).in_scope(|| tracing::warn!("within"));
     }
 
     #[test]
