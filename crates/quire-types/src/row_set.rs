@@ -1,5 +1,6 @@
 //! A set of row ids of which copies are cheap.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
@@ -97,6 +98,7 @@ impl Chunk {
     }
 }
 
+#[inline]
 fn split(row: u64) -> (u64, u32) {
     (row >> CHUNK_BITS, (row & CHUNK_MASK) as u32)
 }
@@ -243,14 +245,25 @@ impl RowSet {
 
     /// The same set as one roaring bitmap.
     pub fn to_treemap(&self) -> RoaringTreemap {
-        self.iter().map(|row| row.0).collect()
+        let mut parts: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
+        for (number, chunk) in &self.chunks {
+            let first = *number << CHUNK_BITS;
+            parts.entry((first >> 32) as u32).or_default().extend(chunk.ids.iter().map(|low| first as u32 | low));
+        }
+        RoaringTreemap::from_bitmaps(parts)
     }
 }
 
 impl Extend<RowId> for RowSet {
     fn extend<I: IntoIterator<Item = RowId>>(&mut self, rows: I) {
-        for row in rows {
-            self.insert(row);
+        // A chunk is looked up once for all ids that come together: every commit waits while millions are put in.
+        let mut rows = rows.into_iter().map(|row| split(row.0)).peekable();
+        while let Some(&(number, _)) = rows.peek() {
+            let chunk = Arc::make_mut(self.chunks.entry(number).or_default());
+            let before = chunk.ids.len();
+            chunk.words = OnceLock::new();
+            chunk.ids.extend(std::iter::from_fn(|| rows.next_if(|(next, _)| *next == number).map(|(_, low)| low)));
+            self.len += chunk.ids.len() - before;
         }
     }
 }
