@@ -44,9 +44,6 @@ pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str>
 /// Defects that are known, each with words that are in every statement which runs into it, and in how it differs. Those are left out, so that a
 /// run finds what is new, and the short one passes. Take a line out when its defect is gone; `QUIRE_RANDOM_GAPS=1` tries all of them.
 const GAPS: &[(&str, &[&str])] = &[
-    ("a row that IN compares with a subquery can have no aggregate", &["refused: 42803 aggregate function calls cannot be nested"]),
-    ("nor a window function", &["refused: 42803 aggregate function calls cannot contain window function calls"]),
-    ("nor a key of GROUP BY that is computed", &["refused: 42703", "GROUP BY", ") NOT IN (SELECT"]),
     ("an interval has at most 2,562,047 hours beside its days", &["refused: 22008 interval out of range"]),
     ("a timestamp that an interval moves may be before 4713 BC", &["accepted, PostgreSQL refuses: 22008 timestamp out of range"]),
     ("a date as an interval is wrong in its syntax, not in a field", &["another SQLSTATE: 22007 for 22015"]),
@@ -61,7 +58,6 @@ const GAPS: &[(&str, &[&str])] = &[
     ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
     ("a subquery that reads the row around it and calls random() is planned for each row", &["no answer in time", "random()"]),
     ("so is a LATERAL that no join does and that selects the columns around it", &["no answer in time", "LATERAL"]),
-    ("IN over a subquery is no operand of another", &["not supported: 0A000 Physical plan does not support logical expression InSubquery"]),
     ("lag of a smallint stays one beside an integer", &["wrong type: 21 for 23", "lag("]),
     ("and so does lead", &["wrong type: 21 for 23", "lead("]),
     ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),

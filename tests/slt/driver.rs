@@ -28,9 +28,9 @@ impl Class {
     }
 }
 
-/// Whether it may be asked again, and is likely to tell the same.
+/// Whether it may be asked again, and is likely to tell the same. One that calls a function that writes says `/* writes */`.
 fn reads_only(sql: &str) -> bool {
-    const WRITES: [&str; 8] = ["nextval", "setval", "lastval", "insert ", "update ", "delete ", "merge ", "random"];
+    const WRITES: [&str; 9] = ["/* writes */", "nextval", "setval", "lastval", "insert ", "update ", "delete ", "merge ", "random"];
     let sql = sql.trim_start().to_lowercase();
     (sql.starts_with("select") || sql.starts_with("with")) && !WRITES.iter().any(|word| sql.contains(word))
 }

@@ -38,7 +38,7 @@ pub use contains::{contains_expression, contains_node, has_expression};
 mod every_row;
 
 mod volatile_expressions;
-pub use volatile_expressions::{OncePlanner, copy_of, is_once, is_varying, once, varies};
+pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_once, is_varying, once, varies};
 
 mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};

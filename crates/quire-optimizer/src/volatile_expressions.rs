@@ -19,7 +19,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, UserDefinedLogicalNode, UserDefinedLogicalNodeCore, Volatility};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
@@ -53,14 +53,19 @@ const VARYING: [&str; 21] = [
     "pg_advisory_xact_lock",
 ];
 
+/// What the names of users' functions begin with in a plan.
+pub const USER_FUNCTION: &str = "function:";
+
 /// Whether a function of this name is one of them.
 pub fn is_varying(name: &str) -> bool {
     VARYING.contains(&name)
 }
 
-/// Whether an expression calls one.
+/// Whether an expression calls one, or a volatile function of a user.
 pub fn varies(expr: &Expr) -> bool {
-    let is_varying = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if is_varying(call.func.name()));
+    let is_of_user =
+        |function: &ScalarUDF| function.name().starts_with(USER_FUNCTION) && function.signature().volatility == Volatility::Volatile;
+    let is_varying = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if is_varying(call.func.name()) || is_of_user(&call.func));
     expr.exists(|expr| Ok(is_varying(expr))).unwrap_or(true)
 }
 

@@ -2,6 +2,8 @@
 
 use futures::future::BoxFuture;
 
+use quire_types::SqlType;
+
 use crate::error::{Error, Sqlstate};
 use crate::scope::Scope;
 use crate::tree::{Conflict, Prepared};
@@ -45,6 +47,8 @@ impl Notice {
 pub struct Outcome {
     /// Names of its columns; `None` for a statement that gives no rows.
     pub columns: Option<Vec<std::sync::Arc<str>>>,
+    /// The types of these.
+    pub types: Vec<SqlType>,
     /// Rows, as many as were asked for.
     pub rows: Vec<Vec<Value>>,
     /// Rows that it gave or changed.
@@ -115,6 +119,9 @@ pub trait Host: Send {
 
     /// What a value looks like as text. `None` for NULL.
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error>;
+
+    /// For each OUT and INOUT argument of the procedure that a CALL means: which of the CALL's references is given there, if one is.
+    fn results_of(&mut self, call: &Prepared) -> Result<Vec<Option<usize>>, Error>;
 
     /// A type by its name, for values that have none yet.
     fn type_named(&mut self, name: &str) -> Result<Type, Error>;

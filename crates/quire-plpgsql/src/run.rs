@@ -17,7 +17,7 @@ use std::sync::Arc;
 use crate::error::Error;
 use crate::host::Host;
 use crate::tree::{Function, Kind, Special, Statement, Step};
-use crate::value::{Datum, Type, Value};
+use crate::value::{Datum, RowType, Type, Value};
 
 /// So many statements run before others get their turn: well below a millisecond.
 const STEPS_AT_ONCE: u32 = 2048;
@@ -38,6 +38,8 @@ pub struct TriggerCall {
     pub new: Option<Value>,
     /// The old one.
     pub old: Option<Value>,
+    /// The type of the table's rows.
+    pub rows: Arc<RowType>,
     /// TG_NAME
     pub name: String,
     /// TG_WHEN: BEFORE, AFTER, INSTEAD OF
@@ -76,6 +78,7 @@ pub async fn run(host: &mut dyn Host, function: &Function, call: Call) -> Result
         host,
         function,
         values,
+        no_row: None,
         row_count: 0,
         rows: vec![],
         result: None,
@@ -107,6 +110,8 @@ struct Frame<'f, 'h> {
     function: &'f Function,
     /// Of all its variables.
     values: Vec<Value>,
+    /// In a trigger: a row of its table that has only NULLs.
+    no_row: Option<Value>,
     /// ROW_COUNT
     row_count: u64,
     /// What RETURN NEXT and RETURN QUERY gave.
@@ -147,6 +152,9 @@ impl<'f> Frame<'f, '_> {
     }
 
     fn tell(&mut self, trigger: TriggerCall) {
+        if trigger.new.is_none() || trigger.old.is_none() {
+            self.no_row = Some(store::unset(&Type::Row(trigger.rows.clone())));
+        }
         for (what, id) in &self.function.special {
             self.values[id.0] = match what {
                 Special::New => trigger.new.clone().unwrap_or(store::unset(&Type::Record)),
@@ -333,7 +341,10 @@ impl<'f> Frame<'f, '_> {
             Step::ForEach { label, target, slice, array, body } => Box::pin(self.over_items(label.as_deref(), target, *slice, array, body)),
             Step::Exit { is_exit, label, when } => Box::pin(self.exit(*is_exit, label, when.as_ref())),
             Step::Return(value) => Box::pin(self.return_value(value.as_ref())),
-            Step::ReturnVariable(_) => Box::pin(async { Err(Error::new("XX000", "a variable is returned at once")) }),
+            Step::ReturnVariable(id) => {
+                self.result = Some(self.values[id.0].clone());
+                Box::pin(async { Ok(Flow::Return) })
+            }
             Step::ReturnNext(value) => Box::pin(self.return_next(value.as_ref())),
             Step::ReturnNextVariable(id) => Box::pin(self.return_next_variable(*id)),
             Step::ReturnQuery(source) => Box::pin(self.return_query(source)),

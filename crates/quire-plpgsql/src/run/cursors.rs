@@ -92,7 +92,7 @@ impl<'f> Frame<'f, '_> {
         let fetched = self.host.fetch(&name, direction, into.is_none()).await?;
         if let Some(target) = into {
             let columns = fetched.columns.unwrap_or_default();
-            self.store_row(target, &columns, fetched.rows.into_iter().next()).await?;
+            self.store_first(target, &columns, (fetched.rows, &fetched.types)).await?;
         }
         self.row_count = fetched.count;
         self.set_found(fetched.count > 0);

@@ -88,7 +88,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     fn referenced(&self, reference: &Reference) -> Result<Value, Error> {
-        let value = &self.values[reference.variable.0];
+        let value = if reference.field.is_some() { self.with_fields(reference.variable) } else { &self.values[reference.variable.0] };
         let name = &self.function.variables[reference.variable.0].name;
         let is_record = self.function.variables[reference.variable.0].ty == Type::Record;
         match (&reference.field, &value.datum) {

@@ -6,8 +6,8 @@ use super::evaluate::{shown_in, shown_in_text};
 use super::{Flow, Frame};
 use crate::error::Error;
 use crate::host::{Outcome, Query};
-use crate::scope::VariableId;
-use crate::tree::{Expression, Into, Source};
+use crate::scope::{Reference, VariableId};
+use crate::tree::{Expression, Into, Place, Source};
 use crate::value::{Datum, Type, Value};
 
 impl<'f> Frame<'f, '_> {
@@ -83,7 +83,7 @@ impl<'f> Frame<'f, '_> {
             let error = Error::new("P0003", "query returned more than one row");
             return Err(with_parameters(error).with_hint("Make sure the query returns a single row, or use LIMIT 1."));
         }
-        self.store_row(&into.target, &columns, outcome.rows.into_iter().next()).await
+        self.store_first(&into.target, &columns, (outcome.rows, &outcome.types)).await
     }
 
     pub(super) async fn execute(&mut self, text: &'f Expression, into: Option<&'f Into>, using: &'f [Expression]) -> Result<Flow, Error> {
@@ -108,8 +108,15 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
+    /// CALL: what the procedure gives goes into the variables that stand in those places.
     pub(super) async fn call_statement(&mut self, statement: &'f Expression) -> Result<Flow, Error> {
-        self.query(statement, 1).await?;
+        let Some(results) = self.query(statement, 1).await?.rows.pop() else { return Ok(Flow::Next) };
+        let call = self.prepared(statement)?;
+        for (given, value) in self.host.results_of(call)?.into_iter().zip(results) {
+            if let Some(Reference { variable, field, .. }) = given.and_then(|given| call.references.get(given)) {
+                self.store_at(&Place { variable: *variable, field: field.clone() }, value).await?;
+            }
+        }
         Ok(Flow::Next)
     }
 

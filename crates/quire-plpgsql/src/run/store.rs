@@ -127,6 +127,10 @@ impl<'f> Frame<'f, '_> {
                 true => Value::null(SqlType::Composite(TypeId::RECORD)),
                 false => unset(ty),
             },
+            (ty @ Type::Row(row), value @ Value { datum: Datum::Text(_), .. }) => {
+                let value = self.host.cast(value, &Scalar::of(SqlType::Composite(row.id))).await?;
+                self.converted(value, ty).await?
+            }
             (_, value) if !matches!(value.datum, Datum::Row(_)) => {
                 return Err(Error::new("42804", "cannot assign non-composite value to a record variable"));
             }
@@ -144,18 +148,37 @@ impl<'f> Frame<'f, '_> {
         if let Some((_, old)) = row.fields.iter_mut().find(|(name, _)| name == field) {
             *old = value;
         }
-        let ty = self.values[place.variable.0].ty;
+        let ty = self.with_fields(place.variable).ty;
         self.keep(place.variable, Value { ty, datum: Datum::Row(Arc::new(row)) })
+    }
+
+    /// A variable, for who names a field of it: NEW and OLD have those of the table also where they are NULL.
+    pub(super) fn with_fields(&self, id: VariableId) -> &Value {
+        let value = &self.values[id.0];
+        let is_of_trigger = || self.function.special.iter().any(|(_, special)| *special == id);
+        self.no_row.as_ref().filter(|_| value.is_null() && is_of_trigger()).unwrap_or(value)
     }
 
     /// A field's type, and the row that it is of.
     fn field(&self, id: VariableId, field: &str) -> Result<(Scalar, Arc<Row>), Error> {
         let name = &self.function.variables[id.0].name;
-        let Datum::Row(row) = &self.values[id.0].datum else { return Err(unassigned(name)) };
+        let Datum::Row(row) = &self.with_fields(id).datum else { return Err(unassigned(name)) };
         let missing = || Error::new("42703", format!("record \"{name}\" has no field \"{field}\""));
         let value = field_of(row, field).ok_or_else(missing)?;
         let declared = row.ty.as_ref().and_then(|ty| ty.fields.iter().find(|(name, _)| **name == *field));
         Ok((declared.map_or_else(|| Scalar::of(value.ty), |(_, scalar)| scalar.clone()), row.clone()))
+    }
+
+    /// Assigns the first of a query's rows, or NULLs of its types.
+    pub(super) async fn store_first(
+        &mut self,
+        target: &Target,
+        columns: &[Arc<str>],
+        (rows, types): (Vec<Vec<Value>>, &[SqlType]),
+    ) -> Result<(), Error> {
+        let is_record = matches!(target, Target::Row(id) if self.function.variables[id.0].ty == Type::Record);
+        let nulls = || is_record.then(|| types.iter().copied().map(Value::null).collect());
+        self.store_row(target, columns, rows.into_iter().next().or_else(nulls)).await
     }
 
     /// Assigns a row of a query; without one, NULLs.

@@ -254,6 +254,24 @@ impl Settings {
         }
     }
 
+    /// A function that has run with a parameter of its own is over: that one is as it was.
+    pub(crate) fn take_back(&mut self, name: &str, before: &Settings) {
+        let key = parameter(name).map_or_else(|| name.to_lowercase(), |parameter| parameter.name.to_string());
+        match (parameter(name), before.custom.get(&key)) {
+            (Some(parameter), _) => self.put(parameter, before.values.get(parameter.name).cloned()),
+            (None, value) => drop(self.custom.insert(key.clone(), value.cloned().unwrap_or_default())),
+        }
+        match before.local.get(&key) {
+            Some(was) => drop(self.local.insert(key, was.clone())),
+            None => drop(self.local.remove(&key)),
+        }
+    }
+
+    /// Whether all parameters have the same values.
+    pub(crate) fn sets_same(&self, other: &Settings) -> bool {
+        self.values == other.values && self.custom == other.custom
+    }
+
     /// ROLLBACK: everything as it was, with a ParameterStatus for what differs.
     pub(crate) fn restore(&mut self, before: Settings) {
         for parameter in all() {

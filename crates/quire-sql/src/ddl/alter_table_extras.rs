@@ -135,7 +135,7 @@ impl StatementContext {
                     self.check_unblocked("ALTER TABLE ... DETACH CONCURRENTLY")?;
                 }
                 let partition = self.resolver(transaction, &path).table(partition)?;
-                self.remove_parent(table, &partition, true, transaction)?;
+                Box::pin(self.detach_partition(table, &partition, transaction)).await?;
             }
             PlaceChange::Inherit(parent) => Box::pin(self.add_parent(table, parent, transaction)).await?,
             PlaceChange::NoInherit(parent) => {

@@ -1,9 +1,10 @@
 //! ALTER TABLE and CREATE INDEX on a table with children: what reaches these, and what they keep as it is because it is inherited.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, Ident, ObjectName, TableConstraint,
+    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, Ident, ObjectName, TableConstraint,
 };
 use quire_types::{ConstraintKind, TableDef, TableId};
 
@@ -13,7 +14,10 @@ use crate::ddl::partition_bounds::key_columns;
 use crate::names::inherited::constraints_below;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
+use crate::syntax::casts::ast_type;
+use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
+use crate::syntax::sequence_options::serial_type;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -24,14 +28,23 @@ impl StatementContext {
         operations: &[AlterTableOperation],
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        for child in &old.inheritance.children {
-            let Some(child) = transaction.catalog().tables.get(child).cloned() else { continue };
-            let below: Vec<_> = operations.iter().flat_map(|operation| of_child(operation, old, &child)).collect();
-            if !below.is_empty() {
+        let operations = operations.iter().map(|operation| with_sequence_above(operation, old.id, transaction));
+        let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?)];
+        // A table may be below another by several ways.
+        let mut altered = BTreeSet::new();
+        while let Some((table, operations)) = above.pop() {
+            for child in &table.inheritance.children {
+                let Some(child) = transaction.catalog().tables.get(child).cloned() else { continue };
+                let below: Vec<_> = operations.iter().flat_map(|operation| of_child(operation, &table, &child)).collect();
+                if below.is_empty() || !altered.insert(child.id) {
+                    continue;
+                }
                 let schema = transaction.catalog().schemas.get(&child.schema).map(|schema| schema.name.clone()).unwrap_or_default();
                 let name = ObjectName::from([&schema, &child.name].map(|part| Ident::with_quote('"', part)).to_vec());
-                let alter = AlterTable { name, operations: below, ..without_operations() };
+                let alter = AlterTable { name, operations: below.clone(), only: true, ..without_operations() };
                 Box::pin(self.alter_table_from(alter, &[], true, transaction)).await?;
+                self.cell.set(transaction.scope());
+                above.push((child, below));
             }
         }
         self.pass_on_constraints(old, transaction).await
@@ -61,6 +74,25 @@ impl StatementContext {
         }
         Ok(())
     }
+}
+
+/// A `serial` that has been added to a table, as its children get it: they take their numbers from the same sequence.
+fn with_sequence_above(
+    operation: &AlterTableOperation,
+    table: TableId,
+    transaction: &Transaction,
+) -> Result<AlterTableOperation, SqlError> {
+    let mut operation = operation.clone();
+    if let AlterTableOperation::AddColumn { column_def, .. } = &mut operation
+        && let Some(ty) = serial_type(&column_def.data_type)
+        && let Some(table) = transaction.catalog().tables.get(&table)
+        && let Some(default) = table.column_index(&fold(&column_def.name)).and_then(|at| table.columns[at].default.as_ref())
+    {
+        column_def.data_type = ast_type(ty);
+        let options = [ColumnOption::NotNull, ColumnOption::Default(parse_sql_expression(default)?)];
+        column_def.options.extend(options.map(|option| ColumnOptionDef { name: None, option }));
+    }
+    Ok(operation)
 }
 
 fn without_operations() -> AlterTable {
@@ -150,6 +182,7 @@ pub(crate) fn check_inherited(
     let part_of_key = |what: &str, name: &Ident| {
         format!("cannot {what} column \"{}\" because it is part of the partition key of relation \"{}\"", fold(name), table.name)
     };
+    let is_identity = |said: &ColumnOptionDef| matches!(said.option, ColumnOption::Generated { generation_expr: None, .. });
     let has_children = !table.inheritance.children.is_empty();
     match operation {
         AlterTableOperation::RenameColumn { old_column_name: name, .. } => match is_inherited(name) {
@@ -184,6 +217,9 @@ pub(crate) fn check_inherited(
             }
         }
         AlterTableOperation::AddColumn { .. } if table.is_partition() => Err(SqlError::new("42809", "cannot add column to a partition")),
+        AlterTableOperation::AddColumn { column_def, .. } if has_children && column_def.options.iter().any(is_identity) => {
+            wrong("cannot recursively add identity column to table that has child tables".into())
+        }
         AlterTableOperation::AddColumn { .. } if only && has_children => wrong("column must be added to child tables too".into()),
         AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(_), .. } if only && has_children => {
             wrong("constraint must be added to child tables too".into())

@@ -9,7 +9,7 @@ use quire_walk::VisitMut;
 
 use crate::SqlError;
 use crate::ddl::composite_types::check_column_type;
-use crate::ddl::table_builder::{TableBuilder, constraint_exists, default_text};
+use crate::ddl::table_builder::{TableBuilder, constraint_exists};
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::{default_sequence, sequences_of};
 use crate::syntax::expressions::parse_sql_expression;
@@ -192,9 +192,7 @@ impl<'a> Alteration<'a> {
             };
             return Err(SqlError::syntax(format!("column \"{}\" of relation \"{}\" {what}", found.name, self.table())));
         }
-        let default = value.map(|expr| default_text(expr, self.builder.resolver)).transpose()?.flatten();
-        self.builder.column_mut(found.id)?.default = default;
-        Ok(())
+        self.builder.set_default(found.id, value)
     }
 
     pub(crate) fn set_not_null(&mut self, column: &Ident) -> Result<(), SqlError> {

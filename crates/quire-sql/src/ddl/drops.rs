@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::ObjectName;
+use datafusion::sql::sqlparser::ast::{ObjectName, ObjectType};
 use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId};
 
 use crate::SqlError;
@@ -13,6 +13,7 @@ use crate::ddl::sequences::drop_defaults;
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::functions::signature;
+use crate::names::inherited::referenced_with;
 use crate::names::materialized_views::owner;
 use crate::names::resolver::Relation;
 use crate::names::user_types::shown;
@@ -21,6 +22,29 @@ use crate::syntax::identifiers::split;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
+    /// DROP of what the parser knows by one word.
+    pub(crate) async fn drop_objects(
+        &mut self,
+        kind: ObjectType,
+        names: &[ObjectName],
+        if_exists: bool,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
+        let before = transaction.catalog().clone();
+        let done = match kind {
+            ObjectType::Table => self.drop_tables(names, if_exists, cascade, transaction),
+            ObjectType::View => self.drop_views(names, if_exists, cascade, transaction),
+            ObjectType::MaterializedView => self.drop_materialized_views(names, if_exists, cascade, transaction),
+            ObjectType::Schema => self.drop_schemas(names, if_exists, cascade, transaction).await,
+            ObjectType::Type => self.drop_types(names, if_exists, cascade, transaction).await,
+            ObjectType::Sequence => self.drop_sequences(names, if_exists, cascade, transaction),
+            other => Err(SqlError::unsupported(format!("DROP {other}"))),
+        }?;
+        self.drop_functions_of_rows(&before, cascade, transaction).await?;
+        Ok(done)
+    }
+
     /// The relations that a DROP names, each once. 42P01 where there is none, 42809 where it is of another kind.
     pub(super) fn dropped<T>(
         &mut self,
@@ -196,7 +220,9 @@ fn drop_references(
     cascade: bool,
     transaction: &mut Transaction,
 ) -> Result<Vec<String>, SqlError> {
-    let points_here = |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if *references == table.id);
+    let referenced = referenced_with(transaction.catalog(), table);
+    let points_here =
+        |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
     let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().cloned().collect();
     let mut dropped = vec![];
     for other in others.iter().filter(|t| !also_dropped.contains(&t.id)) {

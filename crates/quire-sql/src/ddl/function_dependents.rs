@@ -1,12 +1,13 @@
-//! What calls a function that users define: views, defaults, generated columns, CHECKs, indexes, policies, triggers and aggregates.
+//! What calls a function that users define: views, defaults, generated columns, CHECKs, indexes, policies, triggers and aggregates. And
+//! the functions that depend on a relation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
-    CatalogChange, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, Generated, KeyPart, TableDef, TableId, TriggerChange,
-    TypeKind,
+    Catalog, CatalogChange, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, KeyPart, TableDef,
+    TableId, TriggerChange, TypeKind,
 };
 
 use crate::SqlError;
@@ -131,6 +132,29 @@ impl StatementContext {
             }
         }
         Ok(users)
+    }
+
+    /// Functions that take or give the rows of relations which a DROP has taken from `before`: 2BP01, or with CASCADE they go too.
+    pub(crate) async fn drop_functions_of_rows(
+        &mut self,
+        before: &Catalog,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let (path, now) = (self.search_path(), transaction.catalog().clone());
+        let is_gone = |id: &TableId| !now.tables.contains_key(id) && !now.views.contains_key(id);
+        let without_rows = |function: &Arc<FunctionDef>| {
+            let relation = described(before, &path, function.types().filter_map(FunctionType::relation).find(is_gone)?);
+            Some((function.id, format!("{} {}", function.kind_name(), signature(before, &path, function)), relation))
+        };
+        let left: Vec<(FunctionId, String, String)> = now.functions.0.values().filter_map(without_rows).collect();
+        if let (false, Some((_, _, first))) = (cascade, left.first()) {
+            let lines: Vec<String> = left.iter().map(|(_, function, relation)| format!("{function} depends on {relation}")).collect();
+            return Err(depended_on(first, &lines));
+        }
+        self.drop_functions(&left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
+        self.notice_cascade(&left.into_iter().map(|(_, function, _)| function).collect::<Vec<_>>());
+        Ok(())
     }
 
     /// A table without what calls a function.

@@ -23,6 +23,7 @@ use crate::syntax::routines::{
     ArgumentSyntax, BodySyntax, CreateAggregate, CreateRoutine, RoutineAction, RoutineKind, RoutineName, RoutineOption, RoutineStatement,
 };
 use crate::transaction::state::Transaction;
+use crate::transaction::temporary_tables::is_temporary_relation;
 
 /// Arguments of a function, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
@@ -82,6 +83,9 @@ impl StatementContext {
             ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
         };
         check_result(&function)?;
+        if function.types().filter_map(FunctionType::relation).any(|id| is_temporary_relation(id, transaction.catalog())) {
+            return Err(SqlError::unsupported("a function over the rows of a temporary table"));
+        }
         create.options.iter().try_for_each(|option| self.set_option(&mut function, option))?;
         if function.rows.is_some() && !function.returns_set {
             return Err(SqlError::new("22023", "ROWS is not applicable when function does not return a set"));

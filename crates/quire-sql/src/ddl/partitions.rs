@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ForValues, ObjectName, Statement};
 use futures::StreamExt;
-use quire_types::{Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
+use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -17,7 +17,7 @@ use crate::ddl::altered_definition::Alteration;
 use crate::ddl::altered_rows::rows_of;
 use crate::ddl::inherited_definitions::check_same_type;
 use crate::dml::response::Response;
-use crate::names::inherited::{constraint_above, constraints_below, kind_in};
+use crate::names::inherited::{constraint_above, constraints_below, kind_in, referenced_with};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -221,7 +221,35 @@ impl StatementContext {
         transaction.adopt(WHAT, parent.id, child.id)
     }
 
-    /// DETACH PARTITION, and NO INHERIT.
+    /// DETACH PARTITION. 23503 where foreign keys point at its rows.
+    pub(crate) async fn detach_partition(
+        &mut self,
+        parent: &Arc<TableDef>,
+        partition: &Arc<TableDef>,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        self.remove_parent(parent, partition, true, transaction)?;
+        self.cell.set(transaction.scope());
+        let catalog = transaction.catalog().clone();
+        let above = referenced_with(&catalog, parent);
+        let points_above =
+            |key: &&ConstraintDef| matches!(&key.kind, ConstraintKind::ForeignKey { references, .. } if above.contains(references));
+        for table in catalog.tables.values().filter(|table| !table.is_partitioned()) {
+            for key in table.constraints.iter().filter(points_above).filter(|key| !key.not_valid) {
+                self.check_constraint(table, key, transaction).await.map_err(|mut error| {
+                    if error.code == "23503" {
+                        error.message =
+                            format!("removing partition \"{}\" violates foreign key constraint \"{}\"", partition.name, key.name);
+                    }
+                    error
+                })?;
+                transaction.write("ALTER TABLE", table.id, table.version)?.unwritten = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// A table is below another no longer: DETACH PARTITION, and NO INHERIT.
     pub(crate) fn remove_parent(
         &mut self,
         parent: &Arc<TableDef>,
@@ -273,7 +301,7 @@ impl StatementContext {
         }
         let below = constraints_below(parent, child);
         let missing: Vec<_> = parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()).map(|(one, _)| one).collect();
-        if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, quire_types::ConstraintKind::Check(_))) {
+        if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
             return Err(SqlError::new("42804", format!("child table is missing constraint \"{}\"", check.name)));
         }
         if !as_partition || missing.is_empty() {
@@ -285,7 +313,8 @@ impl StatementContext {
         for constraint in missing {
             alteration.builder.inherit_constraint(parent, constraint)?;
         }
-        Box::pin(self.carry_out(alteration, transaction)).await
+        Box::pin(self.carry_out(alteration, transaction)).await?;
+        Box::pin(self.pass_on_constraints(child, transaction)).await
     }
 }
 
@@ -297,7 +326,7 @@ fn default_of(parent: &TableDef, transaction: &Transaction) -> Option<Arc<TableD
 
 /// What a table has without those above it.
 pub(crate) fn own_of(table: &TableDef) -> (Vec<quire_types::ColumnId>, Vec<String>) {
-    let is_check = |constraint: &&quire_types::ConstraintDef| matches!(constraint.kind, quire_types::ConstraintKind::Check(_));
+    let is_check = |constraint: &&ConstraintDef| matches!(constraint.kind, ConstraintKind::Check(_));
     let checks = table.constraints.iter().filter(is_check).map(|check| check.name.clone()).collect();
     (table.columns.iter().map(|column| column.id).collect(), checks)
 }

@@ -16,6 +16,7 @@ use crate::base::oids;
 use crate::ddl::composite_types::check_column_type;
 use crate::ddl::{plain_table, table_builder, views};
 use crate::dml::response::Response;
+use crate::names::inherited::referenced_with;
 use crate::names::view_references;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -234,6 +235,10 @@ impl StatementContext {
         let path = self.search_path();
         let resolver = self.resolver(transaction, &path);
         let mut tables = truncate.table_names.iter().map(|t| resolver.table(&t.name)).collect::<Result<Vec<_>, _>>()?;
+        if tables.iter().zip(&truncate.table_names).any(|(table, named)| named.only && table.is_partitioned()) {
+            return Err(SqlError::new("42809", "cannot truncate only a partitioned table")
+                .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
+        }
         let whole = tables.iter().zip(&truncate.table_names).filter(|(_, named)| !named.only).map(|(table, _)| table);
         let below: Vec<_> = whole.flat_map(|table| transaction.catalog().descendants(table)).collect();
         for table in below {
@@ -245,9 +250,7 @@ impl StatementContext {
         let mut cascaded = vec![];
         let mut at = 0;
         while let Some(table) = tables.get(at).cloned() {
-            // Who refers to a partitioned table refers to each of its partitions.
-            let above = transaction.catalog().ancestors(&table).into_iter().filter(|_| table.is_partition());
-            let referenced: Vec<TableId> = above.map(|above| above.id).chain([table.id]).collect();
+            let referenced = referenced_with(transaction.catalog(), &table);
             let references_it = |other: &TableDef| {
                 let points_here =
                     |c: &ConstraintKind| matches!(c, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));

@@ -298,7 +298,7 @@ impl StatementContext {
         let access = &catalog.access;
         let is_maker = access.roles.get(&by).is_some_and(|role| role.creates_roles) && !access.is_superuser(group);
         let mut admins = access.members.iter().filter(|((of, _), membership)| *of == group && membership.admin);
-        if access.is_superuser(by) || is_maker || by == group || admins.any(|((_, member), _)| access.is_member(by, *member)) {
+        if access.is_superuser(by) || is_maker || admins.any(|((_, member), _)| access.is_member(by, *member)) {
             return Ok(());
         }
         if access.is_superuser(group) {

@@ -28,7 +28,7 @@ use crate::syntax::mentioned_columns::mentioned_columns;
 use crate::syntax::sequence_options::{SequenceOptions, serial_type};
 use crate::syntax::storage_clauses::key_and_included;
 use crate::syntax::tokens_like;
-use crate::syntax::type_names::{domain_of, second_digits, sql_type};
+use crate::syntax::type_names::{domain_of, is_array_of_domain, second_digits, sql_type};
 
 /// Bytes of a name that is made here, as in Postgres.
 const NAME_BYTES_MAX: usize = 63;
@@ -138,6 +138,9 @@ impl<'a> TableBuilder<'a> {
         let serial = serial_type(&column.data_type);
         let ty = serial.map_or_else(|| sql_type(&column.data_type), Ok)?;
         let id = self.new_column(name.clone(), ty)?;
+        if is_array_of_domain(&column.data_type) {
+            self.notices.push(format!("the items of column \"{name}\" are not checked by their domain"));
+        }
         let new = self.column_mut(id)?;
         (new.domain, new.digits) = (domain_of(&column.data_type), second_digits(&column.data_type));
         if serial.is_some() {
@@ -147,12 +150,22 @@ impl<'a> TableBuilder<'a> {
             column.nullable = false;
         }
         self.column_options(id, column)?;
-        let types = &self.resolver.catalog.types;
         let column = self.column_mut(id)?;
         if column.default.is_none() && column.generated.is_none() {
-            column.default = column.domain.and_then(|id| domain_default(types, id));
+            self.set_default(id, None)?;
         }
         Ok(id)
+    }
+
+    /// Without a default of its own a column has that of its domain, which NULL as its own sets aside.
+    pub(crate) fn set_default(&mut self, id: ColumnId, value: Option<&Expr>) -> Result<(), SqlError> {
+        let domain = self.column_mut(id)?.domain;
+        let default = match value {
+            Some(value) => default_text(value, self.resolver)?.or_else(|| domain.map(|_| "NULL".to_string())),
+            None => domain.and_then(|id| domain_default(&self.resolver.catalog.types, id)),
+        };
+        self.column_mut(id)?.default = default;
+        Ok(())
     }
 
     fn column_options(&mut self, id: ColumnId, column: &ast::ColumnDef) -> Result<(), SqlError> {
@@ -172,7 +185,7 @@ impl<'a> TableBuilder<'a> {
                         let message = format!("multiple default values specified for column \"{name}\" of table \"{}\"", self.def.name);
                         return Err(SqlError::syntax(message));
                     }
-                    self.column_mut(id)?.default = default_text(expr, self.resolver)?;
+                    self.set_default(id, Some(expr))?;
                 }
                 ColumnOption::PrimaryKey(key) => {
                     self.primary_key(declared, vec![id], deferrable(key.characteristics.as_ref())?)?;

@@ -22,6 +22,7 @@ use crate::names::user_function::FunctionCall;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::bound_parameters::{self, parameter_number};
+use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
@@ -49,6 +50,16 @@ fn columns_of(procedure: &FunctionDef) -> Vec<OutputColumn> {
     procedure.results().map(column).collect()
 }
 
+/// The arguments of a CALL, each with the one that the procedure declares for it. Those that are OUT may all be left out.
+fn places<'a>(procedure: &'a FunctionDef, args: &'a [FunctionArg]) -> impl Iterator<Item = (Option<&'a ArgumentDef>, &'a FunctionArg)> {
+    let has_all = args.len() == procedure.arguments.len();
+    let mut in_turn = procedure.arguments.iter().filter(move |declared| has_all || declared.mode != ArgumentMode::Out);
+    args.iter().map(move |given| match given {
+        FunctionArg::Named { name, .. } => (procedure.arguments.iter().find(|declared| declared.name.as_ref() == Some(&fold(name))), given),
+        _ => (in_turn.next(), given),
+    })
+}
+
 impl StatementContext {
     /// The procedure that a CALL means, and what that is given.
     fn procedure(&self, call: &Expr, catalog: &Catalog) -> Result<(Arc<FunctionDef>, Vec<FunctionArg>), SqlError> {
@@ -68,13 +79,27 @@ impl StatementContext {
             }
             return Err(SqlError::new("42809", format!("{name} is not a procedure")).with_hint("To call a function, use SELECT."));
         };
-        let mut args = list.args.clone();
-        if args.len() == procedure.arguments.len() && procedure.arguments.len() > procedure.given().count() {
-            let mut arguments = procedure.arguments.iter();
-            args.retain(|_| arguments.next().is_none_or(|argument| argument.mode != ArgumentMode::Out));
-        }
+        let taken =
+            places(&procedure, &list.args).filter(|(declared, _)| declared.is_none_or(|declared| declared.mode != ArgumentMode::Out));
+        let mut args = taken.map(|(_, given)| given.clone()).collect();
         put_in_place(&procedure, &mut args)?;
         Ok((procedure, args))
+    }
+
+    /// For each result of a CALL: the number of the parameter that stands in its place, if one does.
+    pub(crate) fn result_parameters(&self, call: &Expr) -> Result<Vec<Option<usize>>, SqlError> {
+        let (procedure, _) = self.procedure(call, &self.cell.catalog())?;
+        let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = call else { return Ok(vec![]) };
+        let number = |result: &ArgumentDef| {
+            let (_, given) =
+                places(&procedure, &list.args).find(|(declared, _)| declared.is_some_and(|declared| std::ptr::eq(declared, result)))?;
+            let (FunctionArg::Unnamed(FunctionArgExpr::Expr(given)) | FunctionArg::Named { arg: FunctionArgExpr::Expr(given), .. }) = given
+            else {
+                return None;
+            };
+            parameter_number(given)
+        };
+        Ok(procedure.results().map(number).collect())
     }
 
     /// What a CALL takes, of which `given` is known, and the columns that it gives.

@@ -116,6 +116,9 @@ impl StatementContext {
                 Some(made) => made,
                 None => chosen(&before, &stays)?,
             };
+            if set.is_some() {
+                self.check_options(Some(view), &rows).await?;
+            }
             count += rows.num_rows() as u64;
             if let Some(returning) = &returning {
                 shown.push(returning.shown(&self.as_shown(Some(view), &rows).await?, &chosen(&batch, &stays)?)?);

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray};
-use arrow::compute::{cast, concat_batches, filter_record_batch};
+use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
@@ -17,6 +17,7 @@ use quire_types::{ColumnDef, ColumnId, ConstraintKind, ReferentialAction, SqlTyp
 use crate::base::errors::datafusion_error;
 use crate::dml::column_defaults::fill_default;
 use crate::dml::foreign_key_filters::among_keys;
+use crate::dml::foreign_key_values::as_values_of;
 use crate::dml::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
 use crate::dml::update_delete::RowChange;
 use crate::names::inherited::holders;
@@ -27,6 +28,7 @@ use crate::syntax::expressions::{all, column_of, equal, quoted};
 use crate::syntax::queries;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::state::Transaction;
+use crate::values::Home;
 use crate::{SqlError, values};
 
 /// What statements call the keys that are gone.
@@ -89,7 +91,7 @@ impl StatementContext {
     ) -> Result<Vec<bool>, SqlError> {
         let mut found = vec![false; keys.num_rows()];
         for (holder, columns) in holders(transaction.catalog(), parent, referenced) {
-            let (key, wanted) = parent_key(&holder, &columns, keys)?;
+            let (key, wanted) = parent_key(&holder, &columns, keys, &self.statement_home())?;
             let there = self.present(&holder, &key, &wanted, transaction).await?;
             if there.contains(&true) {
                 let kept = filter_record_batch(&wanted, &BooleanArray::from(there.clone())).map_err(arrow_error)?;
@@ -126,7 +128,7 @@ impl StatementContext {
         what: &str,
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys)?;
+        let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &self.statement_home())?;
         transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted)?;
         let pointing = self.engine.references.to(table.id, transaction.catalog());
         let pointing: Vec<_> = pointing
@@ -263,7 +265,12 @@ pub(crate) fn points_nowhere(
 }
 
 /// The unique key of the referenced table, and the values in its columns' order and types.
-pub(crate) fn parent_key(parent: &TableDef, referenced: &[ColumnId], keys: &RecordBatch) -> Result<(UniqueKey, RecordBatch), SqlError> {
+fn parent_key(
+    parent: &TableDef,
+    referenced: &[ColumnId],
+    keys: &RecordBatch,
+    home: &Home<'_>,
+) -> Result<(UniqueKey, RecordBatch), SqlError> {
     let gone = || SqlError::internal("the key that a foreign key references is gone");
     let (ordinal, columns) = parent.key_over(referenced).ok_or_else(gone)?;
     let key = UniqueKey::of(parent)?.into_iter().find(|k| k.ordinal == ordinal).ok_or_else(gone)?;
@@ -272,8 +279,7 @@ pub(crate) fn parent_key(parent: &TableDef, referenced: &[ColumnId], keys: &Reco
     for id in columns {
         let at = referenced.iter().position(|r| r == id).ok_or_else(gone)?;
         let column = parent.column(*id).ok_or_else(gone)?;
-        // A value that the type has not is NULL, which no key is.
-        arrays.push(cast(keys.column(at), &column.ty.arrow()).map_err(arrow_error)?);
+        arrays.push(as_values_of(column, (keys.column(at), keys.schema_ref().field(at)), home)?);
         fields.push(Field::new(&column.name, column.ty.arrow(), true));
     }
     let wanted = RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).map_err(arrow_error)?;

@@ -11,7 +11,7 @@ use quire_kit::cancel;
 use quire_types::{ConstraintKind, PolicyCommand, TableDef};
 
 use crate::base::errors::{datafusion_error, scan_error};
-use crate::dml::column_defaults::fill_default;
+use crate::dml::column_defaults::{calling_defaults, fill_default};
 use crate::dml::generated_columns::check_insert;
 use crate::dml::inserted_parts;
 use crate::dml::key_effects::KeyEffects;
@@ -71,7 +71,7 @@ impl StatementContext {
         let mut targets = named_columns(&shown, &insert.columns)?;
         let put = Put { relation, alias: insert.table_alias.map(|a| a.alias), on: insert.on, returning: insert.returning };
         let Some(mut source) = insert.source else {
-            let empty = self.default_row(&put.relation.table).await?;
+            let empty = self.default_row(&put.relation.table, transaction).await?;
             return self.put(put, vec![empty], transaction).await;
         };
         if let Some(mut with) = with {
@@ -110,7 +110,7 @@ impl StatementContext {
             && let Some(rows) = self.constant_rows(&source, &shown, &targets)?
         {
             targets.truncate(rows.num_columns());
-            let rows = self.complete(&put.relation.table, &put.relation.places(&targets)?, &rows).await?;
+            let rows = self.complete_in(&put.relation.table, &put.relation.places(&targets)?, &rows, transaction).await?;
             return self.put(put, in_batches(&rows), transaction).await;
         }
         if let SetExpr::Values(rows) = source.body.as_mut() {
@@ -139,7 +139,8 @@ impl StatementContext {
         let (table, targets) = (put.relation.table.clone(), put.relation.places(&targets)?);
         let has_triggers = has_triggers(&table, transaction.catalog());
         let is_plain = put.on.is_none() && put.returning.is_none() && put.relation.view.is_none();
-        if is_plain && !self.cell.is_restricted(&table) && !has_triggers {
+        let calls = has_triggers || !calling_defaults(&table, &targets, transaction.catalog())?.is_empty();
+        if is_plain && !self.cell.is_restricted(&table) && !calls {
             let rows = self.insert_query(&table, targets, query, "INSERT", transaction).await?;
             return Ok(Written::rows("INSERT", rows));
         }
@@ -147,7 +148,7 @@ impl StatementContext {
         self.work.plan = Some(plan);
         let mut rows = vec![];
         while let Some(batch) = stream.next().await {
-            rows.push(self.complete(&table, &targets, &batch.map_err(datafusion_error)?).await?);
+            rows.push(self.complete_in(&table, &targets, &batch.map_err(datafusion_error)?, transaction).await?);
         }
         self.put(put, rows, transaction).await
     }

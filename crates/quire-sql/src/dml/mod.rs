@@ -12,6 +12,7 @@ pub(crate) mod copy_statement;
 pub(crate) mod deferred_constraints;
 pub(crate) mod exclusions;
 pub(crate) mod foreign_key_filters;
+mod foreign_key_values;
 pub(crate) mod foreign_keys;
 pub(crate) mod generated_columns;
 pub(crate) mod index_keys;

@@ -61,7 +61,7 @@ impl StatementContext {
                 let Some((returning, rows)) = written.returning else { continue };
                 let rows = self.returned(returning, rows).await?;
                 part.query = self.reads_part(rows, &mut returned);
-            } else if let Some(rows) = Box::pin(self.computed_part(&part, &readers, with_of(with.as_ref(), &plain))).await? {
+            } else if let Some(rows) = Box::pin(self.computed_part(&part, &readers, with_of(with.as_ref(), &plain), transaction)).await? {
                 part.query = self.reads_part(rows, &mut returned);
             }
             plain.push(part);

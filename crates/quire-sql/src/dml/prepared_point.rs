@@ -470,7 +470,7 @@ impl StatementContext {
             }
             What::Insert { targets, places } => {
                 let Some(row) = self.ready_row(&table, targets, places, parameters)? else { return Ok(None) };
-                let rows = self.complete(&table, targets, &row).await?;
+                let rows = self.complete_in(&table, targets, &row, transaction).await?;
                 let written = Box::pin(self.insert_batches(&table, vec![rows], "INSERT", transaction)).await?;
                 Written::rows("INSERT", written.iter().map(|rows| rows.num_rows() as u64).sum())
             }

@@ -7,6 +7,7 @@ use arrow::array::new_null_array;
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
+use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::sql::sqlparser::ast::{Ident, SelectItem, Statement};
 use futures::StreamExt;
 use quire_types::TableDef;
@@ -99,27 +100,8 @@ impl StatementContext {
 
     /// What a query gives, as a table in memory.
     pub(crate) async fn rows_of(&self, planned: &query::Query) -> Result<MemTable, SqlError> {
-        let (_, mut stream) = query::start(&self.context, planned).await?;
-        let given = stream.schema();
-        let mut seen = HashSet::new();
-        let fields = given.fields().iter().zip(planned.columns.iter()).enumerate().map(|(i, (field, column))| {
-            match seen.insert(column.name.as_str()) {
-                true => renamed(field, &column.name),
-                // Two of one name differ by what nobody sees.
-                false => renamed(field, &marked(&column.name, i).value),
-            }
-        });
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        let mut batches = vec![];
-        while let Some(batch) = stream.next().await {
-            let batch = batch.map_err(datafusion_error)?;
-            let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| match column.data_type() {
-                DataType::Null => new_null_array(field.data_type(), column.len()),
-                _ => column.clone(),
-            });
-            batches.push(RecordBatch::try_new(schema.clone(), columns.collect()).map_err(|e| SqlError::internal(e.to_string()))?);
-        }
-        MemTable::try_new(schema, vec![batches]).map_err(datafusion_error)
+        let (_, stream) = query::start(&self.context, planned).await?;
+        in_memory(planned, stream).await
     }
 
     async fn plan_returning(&self, returning: Returning, rows: Vec<RecordBatch>) -> Result<query::Query, SqlError> {
@@ -163,4 +145,28 @@ fn origins(items: &[SelectItem], table: &TableDef) -> Vec<Option<usize>> {
 fn renamed(field: &Field, name: &str) -> Field {
     let ty = if *field.data_type() == DataType::Null { DataType::Utf8View } else { field.data_type().clone() };
     Field::new(name, ty, true).with_metadata(field.metadata().clone())
+}
+
+/// The rows of a query that has started, as a relation.
+pub(super) async fn in_memory(planned: &query::Query, mut stream: SendableRecordBatchStream) -> Result<MemTable, SqlError> {
+    let given = stream.schema();
+    let mut seen = HashSet::new();
+    let fields = given.fields().iter().zip(planned.columns.iter()).enumerate().map(|(i, (field, column))| {
+        match seen.insert(column.name.as_str()) {
+            true => renamed(field, &column.name),
+            // Two of one name differ by what nobody sees.
+            false => renamed(field, &marked(&column.name, i).value),
+        }
+    });
+    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    let mut batches = vec![];
+    while let Some(batch) = stream.next().await {
+        let batch = batch.map_err(datafusion_error)?;
+        let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| match column.data_type() {
+            DataType::Null => new_null_array(field.data_type(), column.len()),
+            _ => column.clone(),
+        });
+        batches.push(RecordBatch::try_new(schema.clone(), columns.collect()).map_err(|e| SqlError::internal(e.to_string()))?);
+    }
+    MemTable::try_new(schema, vec![batches]).map_err(datafusion_error)
 }

@@ -13,11 +13,14 @@ use quire_types::Catalog;
 use quire_walk::{Visit, visit_expressions, visit_relations};
 
 use crate::SqlError;
+use crate::dml::returning::in_memory;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::parse;
 use crate::syntax::queries;
+use crate::syntax::user_calls::is_volatile_call;
+use crate::transaction::state::Transaction;
 
 /// How often queries of a WITH are named. In one that changes nothing it counts twice: it may be read by several itself.
 pub(crate) struct Readers(HashMap<String, usize>);
@@ -46,7 +49,13 @@ impl Readers {
 
 impl StatementContext {
     /// The rows of such a query; `None` for one that gives the same each time, or is read once. `with` are queries that it reads by name.
-    pub(crate) async fn computed_part(&self, part: &Cte, readers: &Readers, with: Option<With>) -> Result<Option<MemTable>, SqlError> {
+    pub(crate) async fn computed_part(
+        &mut self,
+        part: &Cte,
+        readers: &Readers,
+        with: Option<With>,
+        transaction: &mut Transaction,
+    ) -> Result<Option<MemTable>, SqlError> {
         if !readers.are_several(part) || !may_vary(part.query.as_ref(), &self.cell.get().catalog) {
             return Ok(None);
         }
@@ -54,7 +63,8 @@ impl StatementContext {
         let mut query = queries::select(vec![queries::all_columns()], vec![rows], None);
         query.with = with;
         let planned = query::plan(&self.context, Statement::Query(query)).await?;
-        self.rows_of(&planned).await.map(Some)
+        let (_, rows) = self.start(&planned, transaction).await?;
+        in_memory(&planned, rows).await.map(Some)
     }
 }
 
@@ -64,6 +74,7 @@ fn may_vary(query: &impl Visit, catalog: &Catalog) -> bool {
         Expr::Function(call) if call.name.0.last().and_then(|name| name.as_ident()).is_some_and(|name| is_varying(&fold(name))) => {
             ControlFlow::Break(())
         }
+        _ if is_volatile_call(expr, catalog) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
     let of_view = |name: &ObjectName| {

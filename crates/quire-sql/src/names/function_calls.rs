@@ -2,12 +2,14 @@
 //!
 //! Such a call's name has two parts: the id, which the planner asks for, and the function's own name, by which columns are called.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, Value,
 };
 use quire_types::{ArgumentMode, Catalog, FunctionDef, FunctionId, FunctionKind, SchemaId, SqlType};
+use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::names::functions::{Given, choose, takes};
@@ -15,19 +17,54 @@ use crate::names::resolver::Resolver;
 use crate::postgres::builtin_functions;
 use crate::syntax::ast;
 use crate::syntax::expressions::parse_sql_expression;
+use crate::syntax::function_forms::VARIADIC_MARK;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::type_names::sql_type;
 use crate::syntax::user_calls::{AGGREGATE, PREFIX, called};
 
+/// Defaults of arguments may call functions whose defaults do, so many deep: one may call its own function.
+const DEFAULTS_MAX: usize = 8;
+
 /// Gives a call the id of the function that it means, and its arguments their places. What is built in is left alone.
 pub(crate) fn resolve(call: &mut Function, resolver: &Resolver<'_>) -> Result<(), SqlError> {
+    resolve_within(call, resolver, 0)
+}
+
+/// Likewise of a call in so many defaults of arguments.
+fn resolve_within(call: &mut Function, resolver: &Resolver<'_>, defaults: usize) -> Result<(), SqlError> {
     if resolver.catalog.functions.0.is_empty() || called(&call.name).is_some() {
         return Ok(());
     }
     let name = call.name.clone();
+    // An array in the place of the variadic arguments is taken for them as it is.
+    if let FunctionArguments::List(list) = &mut call.args
+        && let [others @ .., FunctionArg::Named { name: mark, arg, .. }] = list.args.as_slice()
+        && mark.value == VARIADIC_MARK
+    {
+        let plain = [others, &[FunctionArg::Unnamed(arg.clone())]].concat();
+        if meant_with(&name, &plain, resolver)?.is_some() {
+            list.args = plain;
+        }
+    }
     let Some(function) = meant(&name, &call.args, resolver)? else { return no_procedure(call, resolver) };
     if let FunctionArguments::List(list) = &mut call.args {
+        let given = list.args.len();
         put_in_place(&function, &mut list.args)?;
+        if list.args.len() > given {
+            if defaults == DEFAULTS_MAX {
+                return Err(SqlError::new("54001", "stack depth limit exceeded"));
+            }
+            for argument in &mut list.args {
+                let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument else { continue };
+                let resolved = visit_expressions_mut(argument, |expr| match expr {
+                    Expr::Function(call) => {
+                        resolve_within(call, resolver, defaults + 1).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+                    }
+                    _ => ControlFlow::Continue(()),
+                });
+                resolved.break_value().map_or(Ok(()), Err)?;
+            }
+        }
     }
     call.name = lasting_name(&function, name.span());
     Ok(())

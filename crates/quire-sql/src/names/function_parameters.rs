@@ -9,8 +9,10 @@ use quire_types::FunctionDef;
 use quire_walk::VisitMut;
 
 use crate::names::resolver::Resolver;
+use crate::names::{rows_in_changes, whole_rows};
 use crate::syntax::column_names::derived_names;
 use crate::syntax::identifiers::{fold, split};
+use crate::syntax::queries;
 
 /// Puts `$1`, `$2`, … in the places of the parameters' names.
 pub(crate) fn number(statement: &mut Statement, function: &FunctionDef, resolver: &Resolver<'_>) {
@@ -18,7 +20,14 @@ pub(crate) fn number(statement: &mut Statement, function: &FunctionDef, resolver
     if names.iter().all(Option::is_none) {
         return;
     }
-    let mut parameters = Parameters { function: function.name.clone(), names, resolver, scopes: vec![], withs: vec![] };
+    let mut parameters = Parameters {
+        function: function.name.clone(),
+        names,
+        resolver,
+        scopes: vec![],
+        relations: vec![rows_in_changes::relation_names(statement)],
+        withs: vec![],
+    };
     let changed = match &*statement {
         Statement::Update(update) => parameters.relation(&update.table),
         Statement::Delete(delete) => {
@@ -35,12 +44,18 @@ pub(crate) fn number(statement: &mut Statement, function: &FunctionDef, resolver
     let _: ControlFlow<()> = statement.visit(&mut parameters);
 }
 
+fn parameter(place: usize) -> Expr {
+    Expr::Value(Value::Placeholder(format!("${}", place + 1)).into())
+}
+
 struct Parameters<'a> {
     function: String,
     names: Vec<Option<String>>,
     resolver: &'a Resolver<'a>,
     /// Columns of the selects under way.
     scopes: Vec<Vec<String>>,
+    /// What the relations of the statement, and of those selects, are called.
+    relations: Vec<Vec<String>>,
     /// WITH queries with their columns.
     withs: Vec<(String, Vec<String>)>,
 }
@@ -100,16 +115,28 @@ impl VisitorMut for Parameters<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.relations.push(whole_rows::relation_names(select));
         self.scopes.push(select.from.iter().flat_map(|from| self.relation(from)).collect());
         ControlFlow::Continue(())
     }
 
     fn post_visit_select(&mut self, _: &mut Select) -> ControlFlow<()> {
+        self.relations.pop();
         self.scopes.pop();
         ControlFlow::Continue(())
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        // `r.x`: a part of a parameter that is a row.
+        if let Expr::CompoundIdentifier(parts) = &*expr
+            && let [row, part] = parts.as_slice()
+            && fold(row) != self.function
+            && !self.relations.iter().flatten().any(|relation| *relation == fold(row))
+            && let Some(place) = self.place(row)
+        {
+            *expr = queries::attribute(parameter(place), &fold(part));
+            return ControlFlow::Continue(());
+        }
         let place = match &*expr {
             Expr::Identifier(name) if !self.scopes.iter().flatten().any(|column| *column == fold(name)) => self.place(name),
             Expr::CompoundIdentifier(parts) => match parts.as_slice() {
@@ -119,7 +146,7 @@ impl VisitorMut for Parameters<'_> {
             _ => None,
         };
         if let Some(place) = place {
-            *expr = Expr::Value(Value::Placeholder(format!("${}", place + 1)).into());
+            *expr = parameter(place);
         }
         ControlFlow::Continue(())
     }

@@ -53,8 +53,11 @@ const ANY_COMPATIBLE_NON_ARRAY: u32 = 5079;
 const ANY_ARRAY: [u32; 2] = [2277, 5078];
 const ANY_RANGE: [u32; 2] = [3831, 5080];
 const ANY_MULTIRANGE: [u32; 2] = [4537, 4538];
+const ANY_COMPATIBLE: [u32; 5] = [5077, 5078, ANY_COMPATIBLE_NON_ARRAY, 5080, 4538];
+/// Each becomes those after it without being asked.
+const WIDER: [SqlType; 6] = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::NUMERIC, SqlType::Float4, SqlType::Float8];
 const ANY: u32 = 2276;
-const BPCHAR: u32 = 1042;
+pub(crate) const BPCHAR: u32 = 1042;
 /// Numbers that are names of things.
 const NUMBERS: [u32; 2] = [26, 28];
 
@@ -141,6 +144,14 @@ fn is_any(ty: FunctionType) -> bool {
     matches!(ty, FunctionType::System(oid) if ANY_ELEMENT.contains(&oid) || oid == ANY || oid == ANY_COMPATIBLE_NON_ARRAY)
 }
 
+fn is_compatible(ty: FunctionType) -> bool {
+    matches!(ty, FunctionType::System(oid) if ANY_COMPATIBLE.contains(&oid))
+}
+
+fn number_rank(ty: SqlType) -> Option<usize> {
+    WIDER.iter().position(|known| *known == without_length(ty))
+}
+
 fn is_any_array(ty: FunctionType) -> bool {
     matches!(ty, FunctionType::System(oid) if ANY_ARRAY.contains(&oid))
 }
@@ -202,7 +213,13 @@ pub(crate) fn actual_type(declared: FunctionType, function: &FunctionDef, given:
         return over
             .map_or(SqlType::Text, |over| if is_any_multirange(declared) { SqlType::Multirange(over) } else { SqlType::Range(over) });
     }
-    let element = function.given().zip(given).find_map(of_argument).unwrap_or(SqlType::Text);
+    // `anycompatible` and `anyelement` are two types in one call. For the first, numbers take the widest of their types.
+    let of_its_kind = function.given().zip(given).filter(|(argument, _)| is_compatible(argument.ty) == is_compatible(declared));
+    let wider = |one: SqlType, other: SqlType| match (number_rank(one), number_rank(other)) {
+        (Some(first), Some(second)) if is_compatible(declared) && one != other => WIDER[first.max(second)],
+        _ => one,
+    };
+    let element = of_its_kind.filter_map(of_argument).reduce(wider).unwrap_or(SqlType::Text);
     if is_any_array(declared) { element.array() } else { element }
 }
 
@@ -258,9 +275,7 @@ pub(crate) fn distance(given: Given, wanted: FunctionType) -> Option<u32> {
     if ty == wanted_ty {
         return Some(0);
     }
-    const NUMBERS: [SqlType; 6] = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::NUMERIC, SqlType::Float4, SqlType::Float8];
-    let place = |ty: SqlType| NUMBERS.iter().position(|known| *known == ty);
-    if let (Some(from), Some(to)) = (place(ty), place(wanted_ty)) {
+    if let (Some(from), Some(to)) = (number_rank(ty), number_rank(wanted_ty)) {
         // What is to be preferred among numbers is double precision.
         return (from < to).then_some(if wanted_ty == SqlType::Float8 { 4 } else { 5 });
     }

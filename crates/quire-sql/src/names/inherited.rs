@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quire_types::{Catalog, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef};
+use quire_types::{Catalog, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef, TableId};
 
 /// Columns of a table as another has them, which has columns of the same names.
 pub(crate) fn columns_in(columns: &[ColumnId], from: &TableDef, to: &TableDef) -> Option<Vec<ColumnId>> {
@@ -77,4 +77,10 @@ pub(crate) fn holders(catalog: &Catalog, table: &Arc<TableDef>, columns: &[Colum
     }
     let of = |part: Arc<TableDef>| columns_in(columns, table, &part).map(|columns| (part, columns));
     catalog.with_rows(table).into_iter().filter_map(of).collect()
+}
+
+/// The tables by which foreign keys point at rows of this one: itself, and of a partition those above it.
+pub(crate) fn referenced_with(catalog: &Catalog, table: &TableDef) -> Vec<TableId> {
+    let above = catalog.ancestors(table).into_iter().filter(|_| table.is_partition());
+    above.map(|above| above.id).chain([table.id]).collect()
 }

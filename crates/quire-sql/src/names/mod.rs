@@ -16,6 +16,7 @@ pub(crate) mod materialized_views;
 pub(crate) mod merge_clauses;
 mod misplaced_aggregates;
 pub(crate) mod now_literals;
+mod outer_aggregates;
 pub(crate) mod planner_schema;
 pub(crate) mod plpgsql_variables;
 pub(crate) mod populated_records;

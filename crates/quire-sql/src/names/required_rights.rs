@@ -8,9 +8,9 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AlterTableOperation, Assignment, AssignmentTarget, ColumnDef, ColumnOption, ConflictTarget, CreateTable, CreateTableLikeKind, Delete,
-    Expr, ForeignKeyConstraint, FromTable, Insert, JoinConstraint, Merge, MergeAction, ObjectName, ObjectType, OnConflictAction, OnInsert,
-    Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableConstraint, TableFactor, TableObject, Update,
-    Visitor,
+    Expr, ForeignKeyConstraint, FromTable, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Insert, JoinConstraint, Merge,
+    MergeAction, ObjectName, ObjectType, OnConflictAction, OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    Statement, TableConstraint, TableFactor, TableObject, TableWithJoins, Update, UpdateTableFromKind, Visitor,
 };
 use quire_types::{Catalog, ColumnId, ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId, ViewDef};
 use quire_walk::Visit;
@@ -188,9 +188,10 @@ pub(crate) fn of_view(view: &ViewDef, catalog: &Catalog) -> Result<Vec<Want>, Sq
             };
             let is_meant =
                 |name: &ObjectName| split(name).is_ok_and(|(schema, name)| schema.as_ref() == Some(&read.schema) && name == read.name);
-            let aliases = mentions.read.iter().filter(|factor| is_meant(&factor.name)).filter_map(|factor| factor.alias.as_deref());
-            let names: Vec<&str> = aliases.chain([read.name.as_str()]).collect();
-            wants.push(mentions.reading(read.id, &columns, &names));
+            let factors = || mentions.read.iter().filter(|factor| is_meant(&factor.name));
+            let names: Vec<&str> = factors().flat_map(|factor| &factor.aliases).chain([&read.name]).map(String::as_str).collect();
+            let renamed = factors().flat_map(|factor| columns.iter().zip(&factor.renamed).map(|((id, _), name)| (*id, name.clone())));
+            wants.push(mentions.reading(read.id, &columns.iter().cloned().chain(renamed).collect::<Vec<_>>(), &names));
         }
     }
     Ok(wants)
@@ -312,15 +313,22 @@ struct Mentions {
     everything: bool,
     /// `t.*`
     everything_of: HashSet<String>,
+    /// ON CONFLICT ON CONSTRAINT, which reads its columns: of which table, and its name.
+    arbiters: Vec<(ObjectName, String)>,
     /// FOR UPDATE and its kind.
     locks: bool,
+    /// The aliases of the joins in parentheses that are under way.
+    joins: Vec<Option<String>>,
     /// The next relation is the one that a statement changes.
     target_follows: bool,
 }
 
 struct Factor {
     name: ObjectName,
-    alias: Option<String>,
+    /// Its alias, and those of the joins that it is in.
+    aliases: Vec<String>,
+    /// What the alias calls its first columns.
+    renamed: Vec<String>,
     /// It is changed: it need not be read, too.
     is_target: bool,
 }
@@ -372,10 +380,14 @@ impl Mentions {
         });
         let columns = if says_default { vec![] } else { columns };
         self.changed.push(Changed { name: name.clone(), right: Rights::INSERT, columns: Some(columns), has_defaults: true });
-        if let Some(OnInsert::OnConflict(conflict)) = &insert.on
-            && let Some(ConflictTarget::Columns(columns)) = &conflict.conflict_target
-        {
-            self.plain.extend(columns.iter().map(fold));
+        if let Some(OnInsert::OnConflict(conflict)) = &insert.on {
+            match &conflict.conflict_target {
+                Some(ConflictTarget::Columns(columns)) => self.plain.extend(columns.iter().map(fold)),
+                Some(ConflictTarget::OnConstraint(constraint)) => {
+                    self.arbiters.extend(constraint.0.last().and_then(|part| part.as_ident()).map(|own| (name.clone(), fold(own))));
+                }
+                None => {}
+            }
         }
         if let Some(OnInsert::OnConflict(conflict)) = &insert.on
             && let OnConflictAction::DoUpdate(update) = &conflict.action
@@ -384,7 +396,7 @@ impl Mentions {
         }
         // What it reads of the table, by that name or another.
         let alias = insert.table_alias.as_ref().map(|alias| fold(&alias.alias));
-        self.read.push(Factor { name: name.clone(), alias, is_target: true });
+        self.read.push(Factor { name: name.clone(), aliases: alias.into_iter().collect(), renamed: vec![], is_target: true });
         self.returning(insert.returning.as_deref());
     }
 
@@ -397,6 +409,19 @@ impl Mentions {
             SelectItem::Wildcard(_) => self.everything = true,
             SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => self.all_of(name),
             _ => {}
+        }
+    }
+
+    /// The columns that joins compare without a condition that names them.
+    fn joined<'a>(&mut self, tables: impl IntoIterator<Item = &'a TableWithJoins>) {
+        for join in tables.into_iter().flat_map(|table| &table.joins) {
+            match constraint(&join.join_operator) {
+                Some(JoinConstraint::Using(columns)) => {
+                    self.plain.extend(columns.iter().filter_map(|name| name.0.last()?.as_ident()).map(fold));
+                }
+                Some(JoinConstraint::Natural) => self.everything = true,
+                _ => {}
+            }
         }
     }
 
@@ -435,7 +460,16 @@ impl Mentions {
         Want::Right { on: RightsTarget::Relation(id), any_of: Rights::SELECT, columns }
     }
 
-    fn wants(self, resolver: &Resolver<'_>) -> Vec<Want> {
+    fn wants(mut self, resolver: &Resolver<'_>) -> Vec<Want> {
+        for (table, name) in &self.arbiters {
+            let Ok(Some(table)) = resolver.find_table(table) else { continue };
+            let columns = table
+                .constraints
+                .iter()
+                .filter(|one| one.name == *name)
+                .flat_map(|one| one.kind.index_columns().unwrap_or_default().to_vec());
+            self.plain.extend(columns.filter_map(|id| table.column(id)).map(|column| column.name.clone()));
+        }
         let mut wants = vec![];
         let mut add = |want: Want| {
             if !wants.contains(&want) {
@@ -464,7 +498,7 @@ impl Mentions {
                 continue;
             }
             let Ok(Some(relation)) = resolver.find_relation(&factor.name) else { continue };
-            let (id, name, columns): (TableId, String, Vec<(ColumnId, String)>) = match relation {
+            let (id, name, mut columns): (TableId, String, Vec<(ColumnId, String)>) = match relation {
                 Relation::Table(table) | Relation::MaterializedView(table) => {
                     (table.id, table.name.clone(), table.columns.iter().map(|c| (c.id, c.name.clone())).collect())
                 }
@@ -475,7 +509,8 @@ impl Mentions {
                 Relation::Sequence(sequence) => (sequence.id, sequence.name.clone(), vec![]),
                 Relation::Index(..) => continue,
             };
-            let names: Vec<&str> = factor.alias.as_deref().into_iter().chain([name.as_str()]).collect();
+            columns.iter_mut().zip(&factor.renamed).for_each(|((_, column), renamed)| column.clone_from(renamed));
+            let names: Vec<&str> = factor.aliases.iter().chain([&name]).map(String::as_str).collect();
             if self.locks && !factor.is_target {
                 add(Want::Right { on: RightsTarget::Relation(id), any_of: Rights::UPDATE | Rights::DELETE, columns: Columns::Any });
             }
@@ -506,12 +541,14 @@ impl Visitor for Mentions {
     fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<()> {
         match statement {
             Statement::Insert(insert) => self.insert(insert),
-            Statement::Update(Update { table, assignments, returning, .. }) => {
+            Statement::Update(Update { table, assignments, from, returning, .. }) => {
+                self.joined(from.iter().flat_map(|(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from))| from));
                 self.target_follows = true;
                 self.change(factor_name(&table.relation), Rights::UPDATE, Some(assigned(assignments)));
                 self.returning(returning.as_deref());
             }
-            Statement::Delete(Delete { from, returning, .. }) => {
+            Statement::Delete(Delete { from, using, returning, .. }) => {
+                self.joined(using.iter().flatten());
                 self.target_follows = true;
                 let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = from;
                 self.change(from.first().and_then(|from| factor_name(&from.relation)), Rights::DELETE, None);
@@ -530,23 +567,32 @@ impl Visitor for Mentions {
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
         select.projection.iter().for_each(|item| self.item(item));
-        for join in select.from.iter().flat_map(|from| &from.joins) {
-            match constraint(&join.join_operator) {
-                Some(JoinConstraint::Using(columns)) => {
-                    self.plain.extend(columns.iter().filter_map(|name| name.0.last()?.as_ident()).map(fold));
-                }
-                Some(JoinConstraint::Natural) => self.everything = true,
-                _ => {}
-            }
-        }
+        self.joined(&select.from);
         ControlFlow::Continue(())
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
         let is_target = std::mem::take(&mut self.target_follows);
-        if let TableFactor::Table { name, alias, args: None, .. } = factor {
-            let alias = alias.as_ref().map(|alias| fold(&alias.name));
-            self.read.push(Factor { name: name.clone(), alias, is_target });
+        match factor {
+            TableFactor::Table { name, alias, args: None, .. } => {
+                let aliases = alias.iter().map(|alias| fold(&alias.name)).chain(self.joins.iter().flatten().cloned()).collect();
+                let renamed = alias.iter().flat_map(|alias| &alias.columns).map(|column| fold(&column.name)).collect();
+                self.read.push(Factor { name: name.clone(), aliases, renamed, is_target });
+            }
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                self.joined([table_with_joins.as_ref()]);
+                // Which column has which of these names is not known here.
+                self.everything |= alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
+                self.joins.push(alias.as_ref().map(|alias| fold(&alias.name)));
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        if matches!(factor, TableFactor::NestedJoin { .. }) {
+            self.joins.pop();
         }
         ControlFlow::Continue(())
     }
@@ -560,6 +606,13 @@ impl Visitor for Mentions {
                 }
             }
             Expr::QualifiedWildcard(name, _) => self.all_of(name),
+            Expr::Function(Function { args: FunctionArguments::List(list), .. }) => {
+                for argument in &list.args {
+                    if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) = argument {
+                        self.all_of(name);
+                    }
+                }
+            }
             Expr::CompoundFieldAccess { root, .. } => {
                 if let Expr::Identifier(ident) = root.as_ref() {
                     self.plain.insert(fold(ident));

@@ -21,8 +21,8 @@ use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
 use crate::names::shadowed_columns;
 use crate::names::{
-    extension_functions, function_calls, function_relations, join_using, merge_clauses, misplaced_aggregates, populated_records, reg_casts,
-    row_expansion, rows_in_changes, user_types, whole_rows,
+    extension_functions, function_calls, function_relations, join_using, merge_clauses, misplaced_aggregates, outer_aggregates,
+    populated_records, reg_casts, row_expansion, rows_in_changes, user_types, whole_rows,
 };
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
@@ -30,7 +30,7 @@ use crate::syntax::depth_limit::{TARGETS_MAX, too_many_targets};
 use crate::syntax::identifiers::{fold, in_other_database, missing_relation, split};
 use crate::syntax::modifying_ctes::returns_nothing;
 use crate::syntax::recursive_cte::form;
-use crate::syntax::{ambiguous_names, ast, operator_forms, samples};
+use crate::syntax::{ambiguous_names, ast, operator_forms, outer_values, samples};
 
 /// Arguments of a function, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
@@ -74,6 +74,9 @@ pub(crate) fn resolve(
             cancel::check()?;
         }
     }
+    if names.has_inner_aggregate {
+        outer_aggregates::write_out(&mut statement, &names.resolver());
+    }
     if names.merges {
         merge_clauses::write_out(&mut statement, &names.resolver())?;
     }
@@ -112,6 +115,9 @@ struct Names<'a> {
     merges: bool,
     /// Whether there is a SELECT.
     has_select: bool,
+    /// How many expressions that have a query are under way, and whether there is an aggregate in one.
+    subqueries: usize,
+    has_inner_aggregate: bool,
 }
 
 impl<'a> Names<'a> {
@@ -129,6 +135,8 @@ impl<'a> Names<'a> {
             spreads_row: false,
             merges: false,
             has_select: false,
+            subqueries: 0,
+            has_inner_aggregate: false,
         }
     }
 
@@ -238,12 +246,8 @@ impl<'a> Names<'a> {
                 let (TableFactor::Table { name, .. } | TableFactor::Function { name, .. }) = factor else { return Ok(()) };
                 without_system_schema(name);
                 extension_functions::without_schema(name, &FunctionArguments::None, &self.resolver())?;
-                // The planner takes quotes for a part of a function's name.
-                if let [ObjectNamePart::Identifier(function)] = name.0.as_mut_slice()
-                    && function.value.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
-                    && !is_reserved(&function.value)
-                {
-                    function.quote_style = None;
+                if let [ObjectNamePart::Identifier(function)] = name.0.as_mut_slice() {
+                    as_the_planner_finds_it(function);
                 }
                 populated_records::write_out(factor);
                 Ok(())
@@ -267,6 +271,14 @@ fn reserved(ident: &Ident) -> Result<(), SqlError> {
         return Err(SqlError::syntax(format!("syntax error at or near \"{}\"", ident.value)).at_span(ident.span));
     }
     Ok(())
+}
+
+/// The planner takes quotes and capitals for parts of the name of a function in FROM.
+fn as_the_planner_finds_it(function: &mut Ident) {
+    let name = fold(function);
+    if name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_') && !is_reserved(&name) {
+        (function.value, function.quote_style) = (name, None);
+    }
 }
 
 /// Functions are found by their bare name: `pg_catalog.version()` is `version()`.
@@ -315,6 +327,11 @@ fn check_arguments(call: &Function) -> Result<(), SqlError> {
     }
     let message = format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function");
     Err(SqlError::new("54023", message).at_span(call.name.span()))
+}
+
+/// Whether an expression itself has one, be it as `ARRAY(SELECT …)`.
+fn has_query(expr: &Expr) -> bool {
+    ast::is_subquery(expr) || matches!(expr, Expr::Function(Function { args: FunctionArguments::Subquery(_), .. }))
 }
 
 /// Whether `t.*` is among the arguments.
@@ -419,6 +436,7 @@ impl VisitorMut for Names<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Self::Break> {
+        self.subqueries += usize::from(has_query(expr));
         self.spreads_row |= row_expansion::is_spread(expr);
         ast::hide_attributes(expr);
         if let Expr::Function(call) = expr {
@@ -430,6 +448,7 @@ impl VisitorMut for Names<'_> {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Self::Break> {
         ast::show_attributes(expr);
+        self.subqueries = self.subqueries.saturating_sub(usize::from(has_query(expr)));
         match expr {
             Expr::Identifier(ident) => {
                 flow(reserved(ident))?;
@@ -441,6 +460,7 @@ impl VisitorMut for Names<'_> {
                 self.names_row |= has_row(function);
                 flow(function_calls::resolve(function, &self.resolver()))?;
                 without_system_schema(&mut function.name);
+                self.has_inner_aggregate |= self.subqueries > 0 && outer_values::is_aggregate(function);
             }
             _ => {}
         }

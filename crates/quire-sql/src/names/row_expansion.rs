@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 use quire_types::SqlType;
 use quire_walk::VisitMut;
 
+use crate::names::function_relations;
 use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;
 use crate::names::whole_rows::name_of;
@@ -19,6 +20,7 @@ use crate::syntax::column_names::item_name;
 use crate::syntax::function_forms::ALL_ATTRIBUTES;
 use crate::syntax::identifiers::fold;
 use crate::syntax::type_names::sql_type;
+use crate::syntax::user_calls::called;
 
 /// Whether an expression is all parts of a row.
 pub(crate) fn is_spread(expr: &Expr) -> bool {
@@ -88,6 +90,11 @@ impl SpreadRows<'_> {
             let steps = steps.iter().cloned().chain([AccessExpr::Dot(Expr::Identifier(name.clone()))]).collect();
             SelectItem::ExprWithAlias { expr: Expr::CompoundFieldAccess { root: root.clone(), access_chain: steps }, alias: name }
         };
+        if let Expr::Function(call) = unnested(&row)
+            && let Some(function) = called(&call.name).and_then(|id| self.resolver.catalog.functions.get(id))
+        {
+            return Some(function_relations::columns(function, self.resolver.catalog)?.into_iter().map(column).collect());
+        }
         let names = match self.type_of(select, &row) {
             Some(SqlType::Composite(id)) => {
                 let attributes = self.resolver.catalog.attributes(id)?;

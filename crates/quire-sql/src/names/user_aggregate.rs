@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringArray, UInt32Array, new_null_array};
 use arrow::compute::{interleave, take};
-use arrow::datatypes::{DataType, Field};
-use quire_types::{ColumnDef, ColumnId, FunctionDef, FunctionKind, SqlType, UserFunctions};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use quire_types::{ColumnDef, ColumnId, FunctionDef, FunctionKind, FunctionType, SqlType, UserFunctions};
 
-use crate::names::functions::value_type;
 use crate::names::user_function::FunctionCall;
 use crate::{SqlError, values};
 
@@ -16,7 +15,7 @@ use crate::{SqlError, values};
 pub(crate) struct Folding {
     pub(crate) transition: Arc<FunctionDef>,
     finish: Option<Arc<FunctionDef>>,
-    state: SqlType,
+    pub(crate) state: FunctionType,
     initial: Option<String>,
 }
 
@@ -35,31 +34,32 @@ impl Folding {
         Some(Folding {
             transition: functions.get(aggregate.transition)?.clone(),
             finish: aggregate.finish.and_then(|finish| functions.get(finish)).cloned(),
-            state: value_type(aggregate.state),
+            state: aggregate.state,
             initial: aggregate.initial.clone(),
         })
     }
 
-    fn start(&self, rows: usize, home: &values::Home<'_>) -> Result<ArrayRef, SqlError> {
-        let Some(initial) = &self.initial else { return Ok(new_null_array(&self.state.arrow(), rows)) };
+    fn start(&self, state: SqlType, rows: usize, home: &values::Home<'_>) -> Result<ArrayRef, SqlError> {
+        let Some(initial) = &self.initial else { return Ok(new_null_array(&state.arrow(), rows)) };
         let text: ArrayRef = Arc::new(StringArray::from(vec![initial.as_str(); rows]));
-        let column = ColumnDef::new(ColumnId(0), "state", self.state);
+        let column = ColumnDef::new(ColumnId(0), "state", state);
         Ok(values::coerce(text, &Field::new("state", DataType::Utf8, true), &column, "", home)?)
     }
 
-    /// The value of each row's lists, one for each argument. All rows take their next items at once.
+    /// The value of each row's lists, one for each argument. All rows take their next items at once. `ty` is what the state is in this call.
     pub(crate) fn fold(
         &self,
         lists: &[ArrayRef],
+        (ty, finished): (SqlType, &FieldRef),
         rows: usize,
         home: &values::Home<'_>,
         run: impl Fn(FunctionCall) -> Result<ArrayRef, SqlError>,
     ) -> Result<ArrayRef, SqlError> {
         let lists: Vec<&ListArray> = lists.iter().map(|list| list.as_list::<i32>()).collect();
         let length = |row: usize| lists.iter().map(|list| if list.is_null(row) { 0 } else { list.value_length(row) }).max().unwrap_or(0);
-        let gives = Arc::new(self.state.field(&self.transition.name, true));
+        let gives = Arc::new(ty.field(&self.transition.name, true));
         let is_strict = self.transition.is_strict;
-        let mut state = self.start(rows, home)?;
+        let mut state = self.start(ty, rows, home)?;
         for at in 0..(0..rows).map(length).max().unwrap_or(0) {
             let place = |list: &ListArray, row: usize| (list.value_offsets()[row] + at) as usize;
             // A strict function sees no NULL, and where there is no state yet the first item is it.
@@ -73,7 +73,8 @@ impl Folding {
                 sources.push(made);
             };
             if let (false, Some(list)) = (begin.is_empty(), lists.first()) {
-                put(&begin, picked(list.values(), begin.iter().map(|row| place(list, *row)))?);
+                let first = picked(list.values(), begin.iter().map(|row| place(list, *row)))?;
+                put(&begin, arrow::compute::cast(&first, &ty.arrow()).map_err(internal)?);
             }
             if !go_on.is_empty() {
                 let mut arguments = vec![picked(&state, go_on.iter().copied())?];
@@ -87,7 +88,6 @@ impl Folding {
             state = interleave(&sources, &next).map_err(internal)?;
         }
         let Some(finish) = &self.finish else { return Ok(state) };
-        let gives = Arc::new(value_type(finish.returns).field(&finish.name, true));
-        run(FunctionCall { function: finish.clone(), arguments: vec![state], gives, rows })
+        run(FunctionCall { function: finish.clone(), arguments: vec![state], gives: finished.clone(), rows })
     }
 }

@@ -307,7 +307,9 @@ impl ScalarUDFImpl for UserFunction {
             };
         }
         let made = match &self.folding {
-            Some(folding) => folding.fold(&arguments, rows, &home, |call| self.run(call)),
+            Some(folding) => {
+                folding.fold(&arguments, (actual_type(folding.state, &function, &types), &gives), rows, &home, |call| self.run(call))
+            }
             None => self.run(FunctionCall { function, arguments, gives: gives.clone(), rows }),
         };
         let made = made.map_err(sql_error)?;

@@ -148,8 +148,8 @@ pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
 
 /// `pg_prepared_statements`.
 pub(super) fn prepared_statements(cell: &ScopeCell) -> Vec<Row> {
-    let listed = cell.listed.lock();
-    let rows = listed.statements.iter().map(|(name, statement)| {
+    let listed = cell.listed.statements.lock();
+    let rows = listed.iter().map(|(name, statement)| {
         Row::from([
             ("name", text(name)),
             ("statement", text(&*statement.text)),
@@ -180,8 +180,8 @@ fn type_name(ty: WireType) -> String {
 
 /// `pg_cursors`: those that DECLARE has made.
 pub(super) fn cursors(cell: &ScopeCell) -> Vec<Row> {
-    let listed = cell.listed.lock();
-    let rows = listed.cursors.iter().map(|(name, cursor)| {
+    let listed = cell.listed.cursors.lock();
+    let rows = listed.iter().map(|(name, cursor)| {
         Row::from([
             ("name", text(name)),
             ("statement", text(&*cursor.text)),

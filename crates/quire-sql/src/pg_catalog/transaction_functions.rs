@@ -52,8 +52,8 @@ fn current_of(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
 
 /// The row of a table on which a cursor stands.
 fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<i64, SqlError> {
-    let listed = cell.listed.lock();
-    let found = listed.cursors.get(cursor).ok_or_else(|| SqlError::new("34000", format!("cursor \"{cursor}\" does not exist")))?;
+    let listed = cell.listed.cursors.lock();
+    let found = listed.get(cursor).ok_or_else(|| SqlError::new("34000", format!("cursor \"{cursor}\" does not exist")))?;
     let Some(place) = &found.place else {
         return Err(SqlError::unsupported("WHERE CURRENT OF a cursor without FOR UPDATE").with_hint("Declare it FOR UPDATE."));
     };

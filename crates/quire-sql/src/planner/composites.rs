@@ -1,10 +1,11 @@
 //! Composite types in a plan: parts of their values, IS NULL of a row, and comparisons.
 
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{DFSchema, Result, TableReference};
+use datafusion::logical_expr::binary::type_union_resolution;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawFieldAccessExpr};
-use datafusion::logical_expr::{BinaryExpr, Expr, GetFieldAccess, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, GetFieldAccess, cast, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{self, InTypes, attribute, is_null_row, is_whole_row, missing_relation, row_key, shown_type, sql_error};
 use quire_types::{SqlType, is_range};
@@ -88,4 +89,18 @@ pub(super) fn compared(kind: Kind, op: &BinaryOperator, left: &Side, right: &Sid
         Ok(Box::new(row_key(value)))
     };
     Ok(Some(Expr::BinaryExpr(BinaryExpr::new(key(left)?, operator_of(op), key(right)?))))
+}
+
+/// `ARRAY[ROW(a, b), ROW(a, b + 1)]`: rows whose parts differ in their types, or in what is noted of them, as rows of one type.
+pub(super) fn of_one_type(items: Vec<Expr>, types: &[DataType]) -> Vec<Expr> {
+    let rows = types.iter().map(|ty| if let DataType::Struct(parts) = ty { Some(parts) } else { None });
+    let Some(rows) = rows.collect::<Option<Vec<_>>>().filter(|rows| rows.iter().any(|row| *row != rows[0])) else { return items };
+    let common = |(at, first): (usize, &FieldRef)| {
+        let parts = rows.iter().map(|row| row.get(at)).collect::<Option<Vec<_>>>()?;
+        let ty = type_union_resolution(&parts.iter().map(|part| part.data_type().clone()).collect::<Vec<_>>())?;
+        let noted = SqlType::of_field(first).filter(|noted| noted.arrow() == ty);
+        Some(noted.map_or_else(|| Field::new(first.name(), ty, true), |noted| noted.field(first.name(), true)))
+    };
+    let Some(parts) = rows[0].iter().enumerate().map(common).collect::<Option<Fields>>() else { return items };
+    items.into_iter().map(|item| cast(item, DataType::Struct(parts.clone()))).collect()
 }

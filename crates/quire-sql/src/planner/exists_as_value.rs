@@ -13,9 +13,9 @@ use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery, SetC
 use datafusion::logical_expr::logical_plan::{Distinct, FetchType, SkipType, Subquery};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, binary_expr, lit, when};
 use quire_optimizer::{contains_node, has_expression};
-use quire_walk::{PlanWalk, Walk};
+use quire_walk::PlanWalk;
 
-use crate::planner::node_expressions::rewritten;
+use crate::planner::node_expressions::{from_within, rewritten};
 
 /// The rows among which a value is looked for.
 const AMONG: &str = "quire:among";
@@ -171,19 +171,4 @@ fn apart(rows: &LogicalPlan, expr: &Expr) -> Result<LogicalPlan> {
         true => LogicalPlanBuilder::from(rows.clone()).alias(AMONG)?.build(),
         false => Ok(rows.clone()),
     }
-}
-
-/// An expression of the query around a sub-query, as it is within it.
-fn from_within(expr: Expr, inputs: &[DFSchemaRef]) -> Result<Expr> {
-    let outer = expr.transform_up(|expr| match expr {
-        Expr::Column(column) => {
-            let known = inputs.iter().find_map(|schema| schema.qualified_field_from_column(&column).ok());
-            match known {
-                Some((_, field)) => Ok(Transformed::yes(Expr::OuterReferenceColumn(field.clone(), column))),
-                None => Ok(Transformed::no(Expr::Column(column))),
-            }
-        }
-        other => Ok(Transformed::no(other)),
-    })?;
-    Ok(outer.data)
 }

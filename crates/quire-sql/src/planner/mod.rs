@@ -43,6 +43,7 @@ pub(crate) mod node_expressions;
 pub(crate) mod not_decorrelated;
 pub(crate) mod object_names;
 pub(crate) mod operands;
+pub(crate) mod outer_values;
 mod padded_texts;
 pub(crate) mod parameter_fields;
 pub(crate) mod per_row_subqueries;

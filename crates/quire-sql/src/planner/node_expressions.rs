@@ -97,3 +97,18 @@ pub(super) fn queries_of(node: &LogicalPlan) -> Vec<&LogicalPlan> {
         _ => vec![],
     }
 }
+
+/// An expression of the query around a sub-query, as it is within it.
+pub(super) fn from_within(expr: Expr, inputs: &[DFSchemaRef]) -> Result<Expr> {
+    let outer = expr.transform_up(|expr| match expr {
+        Expr::Column(column) => {
+            let known = inputs.iter().find_map(|schema| schema.qualified_field_from_column(&column).ok());
+            match known {
+                Some((_, field)) => Ok(Transformed::yes(Expr::OuterReferenceColumn(field.clone(), column))),
+                None => Ok(Transformed::no(Expr::Column(column))),
+            }
+        }
+        other => Ok(Transformed::no(other)),
+    })?;
+    Ok(outer.data)
+}

@@ -355,7 +355,7 @@ fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<T
             _ => is_free,
         };
         match (stays, in_conditions && is_free) {
-            (true, true) => with_plan(expr, |plan| everywhere(plan, state, true).map(Transformed::yes)),
+            (true, true) => with_plan(operand_as_calls(expr, state)?, |plan| everywhere(plan, state, true).map(Transformed::yes)),
             (true, false) => Ok(Transformed::no(expr)),
             (false, _) => as_call(expr, state),
         }
@@ -366,6 +366,13 @@ fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<T
         }
         other => Ok(other),
     }
+}
+
+/// `(x IN (SELECT …)) IN (SELECT …)`: what a join compares can have no join of its own.
+fn operand_as_calls(expr: Expr, state: &State) -> Result<Expr> {
+    let Expr::InSubquery(within) = expr else { return Ok(expr) };
+    let operand = within.expr.as_ref().clone().transform_up(|expr| as_call(expr, state))?;
+    Ok(Expr::InSubquery(InSubquery { expr: Box::new(operand.data), ..within }))
 }
 
 /// A subquery as a call, if it depends on the query around it or is no value of its own.

@@ -440,6 +440,7 @@ impl PgOperators {
         if types.iter().any(|ty| matches!(ty, DataType::List(_))) {
             return Ok(PlannerResult::Planned(self.call(STACKED, items)));
         }
+        let items = crate::planner::composites::of_one_type(items, &types);
         let items = match exact_operands::number(&types).or_else(|| digits_of_each(&types)) {
             Some(number) => {
                 let items = items.into_iter().zip(&types).map(|(item, given)| exact_operands::as_number(item, given, &number));

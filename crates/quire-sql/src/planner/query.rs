@@ -190,7 +190,8 @@ async fn logical_plan(state: &mut SessionState, session: &State, statement: Stat
 
 /// A plan with PostgreSQL's meaning of its subqueries.
 fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusionError> {
-    crate::planner::ties::apply(plan)
+    crate::planner::outer_values::apply(plan)
+        .and_then(crate::planner::ties::apply)
         .and_then(crate::planner::repeated_keys::apply)
         .and_then(crate::planner::set_operations::apply)
         .and_then(crate::planner::intersect_except_all::apply)

@@ -22,11 +22,12 @@ use crate::planner::function_service::RunFunctions;
 use crate::planner::query;
 use crate::planner::statement_stats::Running;
 use crate::syntax::queries;
+use crate::transaction::cursor_rows::Cursors;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 use crate::values::Home;
 
-/// What every statement needs. A session has one, and keeps to itself what statements leave alone: blocks, cursors, prepared statements.
+/// What every statement needs. A session has one, and keeps to itself what statements leave alone: blocks, prepared statements.
 pub(crate) struct StatementContext {
     pub(crate) engine: Arc<Engine>,
     pub(crate) context: SessionContext,
@@ -49,6 +50,8 @@ pub(crate) struct StatementContext {
     pub(crate) depth: usize,
     /// Runs the functions that its statements call, once there was one.
     pub(crate) callee: Option<Box<dyn RunFunctions>>,
+    /// These may open some, and fetch from those that there are.
+    pub(crate) cursors: Cursors,
 }
 
 impl StatementContext {
@@ -92,6 +95,7 @@ impl StatementContext {
             is_in_block: false,
             depth: 0,
             callee: None,
+            cursors: Cursors::default(),
         })
     }
 

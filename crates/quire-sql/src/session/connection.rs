@@ -12,6 +12,7 @@ use crate::base::cancel::{CancelHandle, Lifetime};
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, ParamValue, WireType};
 use crate::base::settings::{Settings, SharedSettings};
+use crate::base::transaction_modes::Modes;
 use crate::base::work::Work;
 use crate::dml::call_statement;
 use crate::dml::response::Response;
@@ -20,7 +21,6 @@ use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
 use crate::session::advisory_locks::AdvisoryLocks;
-use crate::session::cursor_rows::Cursors;
 use crate::session::prepared::{Job, Prepared, Statements};
 use crate::session::procedural::function_cache::Procedural;
 use crate::session::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
@@ -42,6 +42,8 @@ pub struct Session {
     /// What ROLLBACK returns the settings to.
     pub(crate) settings_before_block: Option<Settings>,
     pub(crate) block: Block,
+    /// The modes that AND CHAIN has begun the block with: it has them again when it fails.
+    pub(crate) chained: Option<Modes>,
     /// Of the block, oldest first. They outlive its failure.
     pub(crate) savepoints: Vec<Savepoint>,
     /// What statements share a transaction that are not in a block.
@@ -49,7 +51,6 @@ pub struct Session {
     /// The block is no more than that transaction.
     pub(crate) implicit: bool,
     pub(crate) statements: Statements,
-    pub(crate) cursors: Cursors,
     pub(crate) advisory_locks: AdvisoryLocks,
     /// The text of the statement under way, for the positions in errors.
     pub(crate) source: SourceText,
@@ -91,11 +92,11 @@ impl Session {
             statement,
             settings_before_block: None,
             block: Block::None,
+            chained: None,
             savepoints: vec![],
             shared: None,
             implicit: false,
             statements: Statements::new(),
-            cursors: Cursors::new(),
             advisory_locks: AdvisoryLocks::default(),
             source: SourceText::default(),
             shapes: LastShapes::default(),

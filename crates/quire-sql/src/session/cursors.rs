@@ -12,12 +12,12 @@ use crate::base::result::{OutputColumn, Rows, Run};
 use crate::dml::response::Response;
 use crate::planner::query;
 use crate::session::connection::Session;
-use crate::session::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::session::transaction_block::Block;
 use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::transaction::cursor_places::CursorPlace;
+use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::open_sessions;
 use crate::transaction::row_locks::{Lock, locking};
@@ -43,10 +43,10 @@ impl Session {
                 return Err(SqlError::new("0A000", message).with_detail(detail));
             }
         }
-        if self.cursors.contains_key(&name) {
+        if self.statement.cursors.lock().contains_key(&name) {
             return Err(SqlError::new("42P03", format!("cursor \"{name}\" already exists")));
         }
-        if self.cursors.len() >= CURSORS_MAX {
+        if self.statement.cursors.lock().len() >= CURSORS_MAX {
             return Err(SqlError::new("53400", format!("a session has at most {CURSORS_MAX} cursors")));
         }
         let planned = query::plan_shown(&self.statement.context, Statement::Query(query)).await?;
@@ -66,19 +66,19 @@ impl Session {
         let (locks_rows, is_binary) = (place.is_some(), declare.binary == Some(true));
         let listed =
             ListedCursor { text: self.source.clone(), is_holdable: is_held, is_scrollable, is_binary, place, made: open_sessions::now() };
-        self.statement.cell.listed.lock().cursors.insert(name.clone(), listed);
-        self.cursors
-            .insert(name, Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block });
+        self.statement.cell.listed.cursors.lock().insert(name.clone(), listed);
+        let cursor = Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block };
+        self.statement.cursors.lock().insert(name, cursor);
         Ok(Response::Complete("DECLARE CURSOR".into()))
     }
 
-    pub(crate) fn cursor(&self, name: &str) -> Result<&Cursor, SqlError> {
-        self.cursors.get(name).ok_or_else(|| SqlError::new("34000", format!("cursor \"{name}\" does not exist")))
+    pub(crate) fn cursor(&self, name: &str) -> Result<Cursor, SqlError> {
+        self.statement.cursors.lock().get(name).cloned().ok_or_else(|| SqlError::new("34000", format!("cursor \"{name}\" does not exist")))
     }
 
     /// The columns of a cursor that DECLARE has made, for clients that describe it as a portal.
     pub fn cursor_columns(&self, name: &str) -> Option<Arc<Vec<OutputColumn>>> {
-        self.cursors.get(name).map(|cursor| cursor.columns.clone())
+        self.statement.cursors.lock().get(name).map(|cursor| cursor.columns.clone())
     }
 
     /// The next rows of such a cursor, for clients that execute it as a portal. 34000 when there is none.
@@ -87,50 +87,49 @@ impl Session {
             return Err(SqlError::aborted_block());
         }
         let cursor = self.cursor(name)?;
-        Ok(Rows { tag: "SELECT", ..self.fetched(cursor, Wanted::Forward(limit)) })
+        Ok(Rows { tag: "SELECT", ..self.fetched(&cursor, Wanted::Forward(limit)) })
     }
 
     /// Closes a cursor or does nothing, as the protocol's Close.
     pub fn forget_cursor(&mut self, name: &str) {
-        if self.cursors.remove(name).is_some() {
-            self.statement.cell.listed.lock().cursors.remove(name);
+        if self.statement.cursors.lock().remove(name).is_some() {
+            self.statement.cell.listed.cursors.lock().remove(name);
         }
     }
 
     /// When the oldest one was declared.
     pub(crate) fn oldest_cursor(&self) -> Option<i64> {
-        if self.cursors.is_empty() {
-            return None;
+        self.statement.cell.listed.cursors.lock().values().map(|cursor| cursor.made).min()
+    }
+
+    /// Closes those of which `stays` does not say so.
+    pub(crate) fn keep_cursors(&self, mut stays: impl FnMut(&str, &mut Cursor) -> bool) {
+        for (name, _) in self.statement.cursors.lock().extract_if(|name, cursor| !stays(name, cursor)) {
+            self.statement.cell.listed.cursors.lock().remove(&name);
         }
-        self.statement.cell.listed.lock().cursors.values().map(|cursor| cursor.made).min()
     }
 
     pub(crate) fn close_cursors(&mut self) {
-        self.cursors.clear();
-        self.statement.cell.listed.lock().cursors.clear();
+        self.keep_cursors(|_, _| false);
     }
 
     /// The transaction is over: with it go its cursors, but for those WITH HOLD of one that has committed.
     pub(crate) fn end_cursors(&mut self, committed: bool) {
-        if self.cursors.is_empty() {
-            return;
-        }
-        self.cursors.retain(|_, cursor| {
+        self.keep_cursors(|_, cursor| {
             cursor.is_kept |= cursor.is_held && committed;
             cursor.is_kept
         });
-        self.statement.cell.listed.lock().cursors.retain(|name, _| self.cursors.contains_key(name));
     }
 
     pub(crate) fn fetch(&self, name: &Ident, direction: &FetchDirection) -> Result<Response, SqlError> {
         if matches!(self.block, Block::Failed) {
             return Err(SqlError::aborted_block());
         }
-        Ok(Response::Rows(self.fetched(self.cursor(&fold(name))?, wanted(direction)?)))
+        Ok(Response::Rows(self.fetched(&self.cursor(&fold(name))?, wanted(direction)?)))
     }
 
     pub(crate) async fn move_cursor(&self, name: &Ident, direction: &FetchDirection) -> Result<Response, SqlError> {
-        let mut stream = self.fetched(self.cursor(&fold(name))?, wanted(direction)?).stream;
+        let mut stream = self.fetched(&self.cursor(&fold(name))?, wanted(direction)?).stream;
         let mut moved = 0;
         while let Some(batch) = stream.next().await {
             moved += batch?.num_rows();

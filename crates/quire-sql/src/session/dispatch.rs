@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ObjectType, ResetStatement, Statement};
+use datafusion::sql::sqlparser::ast::{ResetStatement, Statement};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_kit::cancel;
@@ -221,15 +221,9 @@ impl Session {
             Statement::CreateSchema { schema_name, if_not_exists, .. } => {
                 self.statement.create_schema(&schema_name, if_not_exists, transaction)
             }
-            Statement::Drop { object_type, if_exists, names, cascade, .. } => match object_type {
-                ObjectType::Table => self.statement.drop_tables(&names, if_exists, cascade, transaction),
-                ObjectType::View => self.statement.drop_views(&names, if_exists, cascade, transaction),
-                ObjectType::MaterializedView => self.statement.drop_materialized_views(&names, if_exists, cascade, transaction),
-                ObjectType::Schema => Box::pin(self.statement.drop_schemas(&names, if_exists, cascade, transaction)).await,
-                ObjectType::Type => Box::pin(self.statement.drop_types(&names, if_exists, cascade, transaction)).await,
-                ObjectType::Sequence => self.statement.drop_sequences(&names, if_exists, cascade, transaction),
-                other => Err(SqlError::unsupported(format!("DROP {other}"))),
-            },
+            Statement::Drop { object_type, if_exists, names, cascade, .. } => {
+                Box::pin(self.statement.drop_objects(object_type, &names, if_exists, cascade, transaction)).await
+            }
             Statement::CreateType { name, representation } => self.statement.create_type(&name, representation, transaction),
             Statement::AlterType(alter) => Box::pin(self.statement.alter_type(alter, transaction)).await,
             Statement::AlterTable(alter) => Box::pin(self.statement.alter_table(alter, transaction)).await,

@@ -169,6 +169,7 @@ impl Engine {
         crate::pg_catalog::register(&database, cell, &context, &self.client)?;
         crate::pg_catalog::transaction_functions::register(&context, cell, &self.client);
         context.register_udf(typed_argument());
+        crate::planner::outer_values::marks().into_iter().for_each(|mark| context.register_udf(mark));
         register_moments(&context, &cell.moments, &cell.types);
         Ok(context)
     }

@@ -86,14 +86,23 @@ impl Session {
             async move {
                 let gone = || SqlError::internal("the session of this function is gone");
                 let (engine, caller) = (engine.upgrade().ok_or_else(gone)?, caller.upgrade().ok_or_else(gone)?);
-                let known = free.lock().pop();
+                // Several of these run at once, so each has parameters and cursors of its own.
+                let (known, given) = (free.lock().pop(), settings.lock().clone());
                 let mut session = match known {
                     Some(session) => session,
-                    None => Session::below(StatementContext::called_from(engine, options, settings, &caller)?, depth + 1)?,
+                    None => Session::below(
+                        StatementContext::called_from(engine, options, Arc::new(Mutex::new(given.clone())), &caller)?,
+                        depth + 1,
+                    )?,
                 };
+                *session.statement.settings.lock() = given.clone();
                 let transaction = Transaction::reading(&caller.get());
                 let acting = *caller.acting.lock();
-                let (given, _) = session.run_function(call, acting, transaction).await?;
+                let ran = session.run_function(call, acting, transaction).await;
+                session.close_cursors();
+                let left = Some(session.statement.settings.lock()).filter(|left| !left.sets_same(&given)).map(|left| left.clone());
+                left.into_iter().for_each(|left| settings.lock().restore(left));
+                let (given, _) = ran?;
                 free.lock().push(session);
                 Ok(given)
             }
@@ -103,7 +112,8 @@ impl Session {
 
     fn within(caller: &StatementContext) -> Result<Session, SqlError> {
         let (engine, options, settings) = (caller.engine.clone(), caller.options.clone(), caller.settings.clone());
-        let statement = StatementContext::called_from(engine, options, settings, &caller.cell)?;
+        let mut statement = StatementContext::called_from(engine, options, settings, &caller.cell)?;
+        statement.cursors = caller.cursors.clone();
         Session::below(statement, caller.depth + 1)
     }
 
@@ -162,7 +172,7 @@ impl Session {
             (Ok(()), "plpgsql") => self.run_plpgsql(function, arguments, gives).boxed().await,
             (Ok(()), other) => Err(SqlError::unsupported(format!("a function in language \"{other}\""))),
         };
-        self.resume(before);
+        self.resume(function, before);
         ran
     }
 
@@ -181,10 +191,10 @@ impl Session {
         (before, set)
     }
 
-    fn resume(&mut self, before: Before) {
+    fn resume(&mut self, function: &FunctionDef, before: Before) {
         *self.statement.cell.acting.lock() = before.acting;
         if let Some(settings) = before.settings {
-            *self.statement.settings.lock() = settings;
+            function.settings.iter().for_each(|(name, _)| self.statement.settings.lock().take_back(name, &settings));
             self.apply_settings();
         }
     }
@@ -389,7 +399,7 @@ impl RunFunctions for Session {
                 Ok(()) => self.run_fired(&fired).await,
                 Err(error) => Err(error),
             };
-            self.resume(before);
+            self.resume(&fired.function, before);
             self.leave_call(isolation, ran)
         }
         .boxed()

@@ -8,7 +8,6 @@ mod assigned_parameters;
 mod condition_parameters;
 pub(crate) mod connection;
 pub(crate) mod copy_from_stdin;
-pub(crate) mod cursor_rows;
 pub(crate) mod cursors;
 pub(crate) mod dispatch;
 pub(crate) mod engine;

@@ -57,7 +57,7 @@ impl Session {
         if let Some(prepared) = prepared.as_ref().filter(|_| !name.is_empty()) {
             let (text, parameters) = (prepared.statement.source.clone(), prepared.parameters.clone());
             let listed = ListedStatement { text, parameters, is_by_sql, made: open_sessions::now() };
-            self.statement.cell.listed.lock().statements.insert(name.clone(), listed);
+            self.statement.cell.listed.statements.lock().insert(name.clone(), listed);
         }
         self.statements.insert(name, prepared);
     }
@@ -65,14 +65,14 @@ impl Session {
     /// Forgets all.
     pub(crate) fn close_statements(&mut self) {
         self.statements.clear();
-        self.statement.cell.listed.lock().statements.clear();
+        self.statement.cell.listed.statements.lock().clear();
     }
 
     /// Forgets one; there need not be one.
     pub fn close_statement(&mut self, name: &str) {
         self.statements.remove(name);
         if !name.is_empty() {
-            self.statement.cell.listed.lock().statements.remove(name);
+            self.statement.cell.listed.statements.lock().remove(name);
         }
     }
 

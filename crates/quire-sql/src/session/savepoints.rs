@@ -38,7 +38,7 @@ impl Session {
         }
         transaction.queried = true;
         self.block = Block::Open(Box::new(transaction.clone()));
-        let cursors = self.cursors.iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
+        let cursors = self.statement.cursors.lock().iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
         let settings = self.statement.settings.lock().clone();
         let advisory_locks = self.advisory_locks.of_transaction();
         self.savepoints.push(Savepoint { name, transaction, settings, cursors, advisory_locks });
@@ -71,8 +71,9 @@ impl Session {
         self.advisory_locks.keep(*advisory_locks);
         self.block = Block::Open(Box::new(transaction.clone()));
         self.statement.settings.lock().restore(settings.clone());
-        self.cursors
-            .retain(|name, cursor| cursors.iter().any(|(n, rows)| n == name && std::ptr::eq(rows.as_ptr(), Arc::as_ptr(&cursor.rows))));
+        self.keep_cursors(|name, cursor| {
+            cursors.iter().any(|(n, rows)| n == name && std::ptr::eq(rows.as_ptr(), Arc::as_ptr(&cursor.rows)))
+        });
         self.apply_settings();
     }
 

@@ -82,7 +82,10 @@ impl Session {
             Block::Failed => settings.modes().cloned(),
             Block::None => None,
         };
-        settings.share_modes(modes);
+        // Those of a session within another are only how it keeps to its caller's snapshot.
+        if self.statement.depth == 0 {
+            settings.share_modes(modes);
+        }
     }
 
     /// The run-time parameters that there are, for the manual.

@@ -5,8 +5,8 @@ use std::sync::Weak;
 use datafusion::sql::sqlparser::ast::{DiscardObject, Statement};
 
 use crate::base::settings::Settings;
-use crate::session::cursor_rows::CursorRows;
 use crate::syntax::pg_statement::{Command, PgStatement};
+use crate::transaction::cursor_rows::CursorRows;
 use crate::transaction::state::Transaction;
 
 /// Where the session stands with its transaction.

@@ -98,7 +98,7 @@ impl Session {
     }
 
     pub(crate) fn open_block(&mut self, transaction: Transaction) {
-        self.implicit = false;
+        (self.implicit, self.chained) = (false, None);
         self.block = Block::Open(Box::new(transaction));
         self.settings_before_block = Some(self.statement.settings.lock().clone());
     }
@@ -124,18 +124,20 @@ impl Session {
         }
         let modes = match &self.block {
             Block::Open(transaction) => Some(transaction.modes()),
-            // What fails behind a savepoint ends only what began there, and the transaction keeps its modes. Without one it has lost them.
+            // What fails behind a savepoint ends only what began there, and the transaction keeps its modes. Without one it has lost those that were said.
             Block::Failed if !self.savepoints.is_empty() => self.statement.settings.lock().modes().cloned(),
-            Block::Failed | Block::None => None,
+            Block::Failed => self.chained.clone(),
+            Block::None => None,
         };
         let tag = if self.finish(commit).await? { "COMMIT" } else { "ROLLBACK" };
         if chain {
             let mut transaction = self.next_transaction().await?;
-            if let Some(modes) = modes {
-                transaction.take_modes(&modes);
+            if let Some(modes) = &modes {
+                transaction.take_modes(modes);
                 transaction.read_only |= transaction.as_of.is_some();
             }
             self.open_block(transaction);
+            self.chained = modes;
         }
         Ok(Response::Complete(tag.into()))
     }

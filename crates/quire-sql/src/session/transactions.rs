@@ -81,6 +81,8 @@ impl Session {
                 Ok(response) => self.commit(transaction).await.map(|()| response),
                 Err(error) => Err(error),
             };
+            // Its functions may have left some open.
+            self.end_cursors(result.is_ok());
             match result {
                 Err(error) if is_early && !matches!(error.code, "08007" | "53100" | "58030") => {
                     tracing::debug!(%error, "statement failed on the latest snapshot, trying again on a fresh one");

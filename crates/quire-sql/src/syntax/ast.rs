@@ -102,11 +102,12 @@ pub(crate) fn is_row(name: &ObjectName) -> bool {
 }
 
 pub(crate) fn has_subquery(expr: &Expr) -> bool {
-    let found = visit_expressions(expr, |e| match e {
-        Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
+    visit_expressions(expr, |expr| if is_subquery(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+}
+
+/// Whether an expression itself is a subquery, EXISTS, or IN over one.
+pub(crate) fn is_subquery(expr: &Expr) -> bool {
+    matches!(expr, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
 }
 
 /// Whether an expression is the word DEFAULT.

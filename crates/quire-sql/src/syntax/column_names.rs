@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins, TrimWhereField, Value,
 };
 
-use quire_functions::functions::{AS_JSON, AS_JSONB};
+use quire_functions::functions::{AS_JSON, AS_JSONB, TYPED_ROW};
 use quire_walk::visit_expressions;
 
 use crate::syntax::identifiers::fold;
@@ -304,6 +304,12 @@ pub(crate) fn named_by(expr: &Expr) -> Option<(String, bool)> {
                 let FunctionArguments::List(list) = &function.args else { return None };
                 let [FunctionArg::Unnamed(FunctionArgExpr::Expr(column))] = list.args.as_slice() else { return None };
                 return named_by(column);
+            }
+            // A whole row, as `names::whole_rows` has written it out, is called as its relation.
+            ObjectNamePart::Identifier(ident) if ident.value == TYPED_ROW => {
+                let FunctionArguments::List(list) = &function.args else { return None };
+                let FunctionArg::Unnamed(FunctionArgExpr::Expr(column)) = list.args.get(3)? else { return None };
+                parts(column).into_iter().nth_back(1)?
             }
             ObjectNamePart::Identifier(ident) => fold(ident),
             ObjectNamePart::Function(_) => return None,

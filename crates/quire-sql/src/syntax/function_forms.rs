@@ -147,31 +147,15 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
             let check = |item: Expr| if null { Expr::IsNull(Box::new(item)) } else { Expr::IsNotNull(Box::new(item)) };
             *expr = all_of(items.into_iter().map(check), BinaryOperator::And);
         }
-        Expr::BinaryOp { left, op: op @ (BinaryOperator::Eq | BinaryOperator::NotEq), right } => {
+        Expr::BinaryOp { left, op, right } if is_comparison(op) => {
             let (Some(one), Some(other)) = (row_items(left), row_items(right)) else { return Ok(()) };
             if one.len() != other.len() {
                 return Err(SqlError::syntax("unequal number of entries in row expressions"));
             }
-            let pairs = one.into_iter().zip(other).map(|(left, right)| Expr::BinaryOp {
-                left: Box::new(Expr::Nested(Box::new(left))),
-                op: op.clone(),
-                right: Box::new(Expr::Nested(Box::new(right))),
-            });
-            let joined_by = if *op == BinaryOperator::Eq { BinaryOperator::And } else { BinaryOperator::Or };
-            *expr = all_of(pairs.collect::<Vec<_>>().into_iter(), joined_by);
-        }
-        Expr::BinaryOp {
-            left,
-            op: op @ (BinaryOperator::Lt | BinaryOperator::LtEq | BinaryOperator::Gt | BinaryOperator::GtEq),
-            right,
-        } => {
-            let (Some(one), Some(other)) = (row_items(left), row_items(right)) else { return Ok(()) };
-            if one.len() != other.len() {
-                return Err(SqlError::syntax("unequal number of entries in row expressions"));
+            if one.is_empty() {
+                return Err(SqlError::new("0A000", "cannot compare rows of zero length"));
             }
-            if let Some(compared) = in_order(&one, &other, op) {
-                *expr = compared;
-            }
+            *expr = compared_items(one, op, other);
         }
         Expr::Function(function) => match cast_of(function) {
             Some((value, ty)) => *expr = cast_to(value, ty),
@@ -277,6 +261,17 @@ pub(crate) fn row_items(expr: &Expr) -> Option<Vec<Expr>> {
         }
         _ => None,
     }
+}
+
+/// Two rows of as many items, compared.
+pub(super) fn compared_items(one: Vec<Expr>, op: &BinaryOperator, other: Vec<Expr>) -> Expr {
+    let joined_by = match op {
+        BinaryOperator::Eq => BinaryOperator::And,
+        BinaryOperator::NotEq => BinaryOperator::Or,
+        _ => return in_order(&one, &other, op).unwrap_or_else(expressions::null),
+    };
+    let pairs = one.into_iter().zip(other);
+    all_of(pairs.map(|(left, right)| expressions::binary(expressions::nested(left), op.clone(), expressions::nested(right))), joined_by)
 }
 
 /// Rows compared by `<` or its kind: by their first items that are not equal, which gives NULL where it cannot be told whether these are.

@@ -7,9 +7,10 @@ use datafusion::sql::sqlparser::ast::{
 use quire_functions::functions::CAST;
 
 use crate::syntax::ast::{call, has_subquery};
-use crate::syntax::column_names::name_apart;
-use crate::syntax::expressions::{case, null, taken};
+use crate::syntax::column_names::{derived_names, name_apart};
+use crate::syntax::expressions::{case, not, null, taken};
 use crate::syntax::mentioned_columns::names_column;
+use crate::syntax::outer_values::Given;
 use crate::syntax::{function_forms, queries};
 
 /// The rows among which one is looked for, and what their columns are called with a number.
@@ -26,7 +27,7 @@ pub(super) fn rows_among(condition: &mut Expr) {
         Expr::Nested(inner) => rows_among(inner),
         Expr::InSubquery { expr, subquery, negated } => {
             let Some(items) = function_forms::row_items(expr) else { return };
-            let (rows, equal) = compared_rows(items, queries::take(subquery));
+            let (rows, equal) = compared_rows(items, &BinaryOperator::Eq, queries::take(subquery));
             let found = if *negated { Expr::IsNotFalse(Box::new(equal)) } else { equal };
             *condition = Expr::Exists { subquery: queries::any(rows, found), negated: *negated };
         }
@@ -34,27 +35,68 @@ pub(super) fn rows_among(condition: &mut Expr) {
     }
 }
 
-/// Rows as a relation, and whether one of them is equal to these items.
-fn compared_rows(items: Vec<Expr>, mut rows: Box<Query>) -> (TableWithJoins, Expr) {
+/// Rows as a relation, and their columns.
+fn as_relation(width: usize, mut rows: Box<Query>) -> (TableWithJoins, Vec<Expr>) {
     name_apart(&mut rows.body);
-    let names: Vec<Ident> = (0..items.len()).map(|i| Ident::with_quote('"', format!("{ROWS}{i}"))).collect();
-    let pairs = items.into_iter().zip(names.iter().cloned()).map(|(item, name)| Expr::BinaryOp {
-        left: Box::new(Expr::Nested(Box::new(item))),
-        op: BinaryOperator::Eq,
-        right: Box::new(Expr::Identifier(name)),
-    });
-    let equal = function_forms::all_of(pairs, BinaryOperator::And);
-    (queries::derived(rows, Ident::with_quote('"', ROWS), names), equal)
+    let names: Vec<Ident> = (0..width).map(|i| Ident::with_quote('"', format!("{ROWS}{i}"))).collect();
+    let columns = names.iter().cloned().map(Expr::Identifier).collect();
+    (queries::derived(rows, Ident::with_quote('"', ROWS), names), columns)
 }
 
-/// `(a, b) IN (SELECT …)` where a value is asked for: true if a row is equal, unknown if that cannot be told of one, and false if there is none.
+/// Rows as a relation, and how these items compare with one of them.
+fn compared_rows(items: Vec<Expr>, op: &BinaryOperator, rows: Box<Query>) -> (TableWithJoins, Expr) {
+    let (rows, columns) = as_relation(items.len(), rows);
+    (rows, function_forms::compared_items(items, op, columns))
+}
+
+/// The items as a subquery can have them: what is computed may be an aggregate, a window function or a key of groups.
+fn from_within(items: Vec<Expr>) -> (Vec<Expr>, Given) {
+    let mut given = Given::default();
+    let items = items.into_iter().map(|item| match item {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_) => item,
+        computed => given.take(computed),
+    });
+    (items.collect(), given)
+}
+
+/// `(a, b) IN (SELECT …)` where a value is asked for.
 pub(super) fn whether_among(items: Vec<Expr>, rows: Box<Query>, negated: bool) -> Expr {
-    let (rows, equal) = compared_rows(items, rows);
+    whether_any(items, &BinaryOperator::Eq, rows, (true, !negated))
+}
+
+/// `answer` if the comparison is `decides` for some row, unknown if that cannot be told of one, and else the opposite.
+fn whether_any(items: Vec<Expr>, op: &BinaryOperator, rows: Box<Query>, (decides, answer): (bool, bool)) -> Expr {
+    let (items, given) = from_within(items);
+    let (rows, holds) = compared_rows(items, op, rows);
     let any = |value: Expr| call("bool_or", vec![value]);
     let truth = |truth: bool| Expr::Value(Value::Boolean(truth).into());
-    let branches = [(any(equal.clone()), truth(!negated)), (any(Expr::IsNull(Box::new(equal))), null())];
-    let found = case(branches, Some(truth(negated)));
-    Expr::Subquery(queries::select(vec![SelectItem::UnnamedExpr(found)], vec![rows], None))
+    let decided = if decides { holds.clone() } else { not(holds.clone()) };
+    let found = case([(any(decided), truth(answer)), (any(Expr::IsNull(Box::new(holds))), null())], Some(truth(!answer)));
+    given.beside(Expr::Subquery(queries::select(vec![SelectItem::UnnamedExpr(found)], vec![rows], None)))
+}
+
+/// `(a, b) < (SELECT x, y …)`, and the same with ANY or ALL, item by item.
+pub(super) fn row_beside_rows(expr: &mut Expr) {
+    let (left, op, right, is_any) = match expr {
+        Expr::BinaryOp { left, op, right } => (left, &*op, right, None),
+        // These two are IN and NOT IN.
+        Expr::AnyOp { compare_op: BinaryOperator::Eq, .. } | Expr::AllOp { compare_op: BinaryOperator::NotEq, .. } => return,
+        Expr::AnyOp { left, compare_op, right, .. } => (left, &*compare_op, right, Some(true)),
+        Expr::AllOp { left, compare_op, right } => (left, &*compare_op, right, Some(false)),
+        _ => return,
+    };
+    let (Expr::Subquery(rows), true) = (right.as_mut(), function_forms::is_comparison(op)) else { return };
+    // One column may be a row itself.
+    let is_one = || derived_names(&rows.body).is_some_and(|names| names.len() == 1);
+    let Some(items) = function_forms::row_items(left).filter(|items| items.len() > 1 && !is_one()) else { return };
+    *expr = match is_any {
+        Some(is_any) => whether_any(items, op, queries::take(rows), (is_any, is_any)),
+        None => {
+            let (items, given) = from_within(items);
+            let (rows, holds) = compared_rows(items, op, queries::take(rows));
+            given.beside(Expr::Subquery(queries::select(vec![SelectItem::UnnamedExpr(holds)], vec![rows], None)))
+        }
+    };
 }
 
 /// `x NOT IN (1, NULL)` as `x NOT IN (1) AND x <> NULL`, and `x IN (1, y)` as `x IN (1) OR x = y`: of two lists the planner takes what the one has

@@ -45,6 +45,7 @@ pub(crate) mod names_beside_rows;
 pub(crate) mod normalize;
 pub(crate) mod operator_forms;
 pub(crate) mod outer_columns;
+pub(crate) mod outer_values;
 pub(crate) mod overriding;
 pub(crate) mod own_database;
 pub(crate) mod parse;

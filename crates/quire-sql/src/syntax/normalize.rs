@@ -15,19 +15,21 @@ use quire_types::SqlType;
 use quire_walk::VisitMut;
 
 use crate::SqlError;
-use crate::syntax::ast::call;
+use crate::syntax::ast::{call, has_subquery};
 use crate::syntax::balanced_conditions::balance;
 use crate::syntax::casts::{cast_parts, cast_to, integer_literal, type_number, typed_cast};
 use crate::syntax::column_names::{self, name_apart, name_derived};
 use crate::syntax::expressions::{null, taken, text_literal};
-use crate::syntax::in_lists::{among_constants, rows_among, whether_among};
+use crate::syntax::identifiers::fold;
+use crate::syntax::in_lists::{among_constants, row_beside_rows, rows_among, whether_among};
+use crate::syntax::inserted_values::rows_as_selects;
 use crate::syntax::sorted_namesakes;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
 use crate::syntax::{
     aggregates, array_forms, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows, names_beside_rows,
-    operator_forms, outer_columns, quantified_subqueries, queries, quoted_counts, recursive_cte, session_calls, set_returning,
-    subquery_keys, user_calls, values_types,
+    operator_forms, outer_columns, outer_values, quantified_subqueries, queries, quoted_counts, recursive_cte, session_calls,
+    set_returning, subquery_keys, user_calls, values_types,
 };
 use crate::values::Home;
 
@@ -82,7 +84,8 @@ impl VisitorMut for Rewriter {
         if self.within > 0 {
             column_names::name_outer(query);
         }
-        outer_columns::name_in_order(query);
+        outer_values::lift_aggregates(query);
+        outer_columns::name_in_order(query, outer_values::is_taken);
         grouping::in_sorted_order(query);
         grouping::name_sorted_items(query);
         // Before their expressions change.
@@ -180,6 +183,12 @@ impl Rewriter {
     fn body(&self, body: &mut SetExpr) -> Result<(), SqlError> {
         match body {
             SetExpr::Select(select) => self.select(select),
+            SetExpr::Values(values)
+                if values.rows.iter().flat_map(|row| row.iter()).any(|item| !matches!(item, Expr::Value(_)) && has_subquery(item)) =>
+            {
+                *body = rows_as_selects(values);
+                self.body(body)
+            }
             SetExpr::Values(values) => {
                 values_types::arrays_without_notes(values);
                 if self.typed_values {
@@ -196,6 +205,7 @@ impl Rewriter {
                 }
                 for side in [&mut *left, &mut *right] {
                     if let SetExpr::Select(select) = side.as_mut() {
+                        outer_values::lift_aggregates_in(select);
                         subquery_keys::name_apart_in(select);
                     }
                 }
@@ -392,6 +402,8 @@ fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
         Expr::UnaryOp { op: UnaryOperator::Not, expr: condition } => truth(condition),
         _ => {}
     }
+    row_beside_rows(expr);
+    clock_with_precision(expr);
     function_forms::rewrite(expr)?;
     aggregates::rewrite(expr)?;
     lead_defaults::with_default(expr);
@@ -548,6 +560,19 @@ fn with_precision(value: Expr, data_type: &DataType) -> Expr {
     let Some(digits) = second_digits(data_type) else { return value };
     let digits = Expr::Value(Value::Number(digits.to_string(), false).into());
     call(PRECISION, vec![value, cast_to(digits, SqlType::Int4)])
+}
+
+/// Likewise `current_timestamp(3)` and its kind.
+fn clock_with_precision(expr: &mut Expr) {
+    const CLOCKS: [&str; 4] = ["current_timestamp", "current_time", "localtimestamp", "localtime"];
+    let Expr::Function(clock) = expr else { return };
+    let FunctionArguments::List(list) = &clock.args else { return };
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(digits @ Expr::Value(_)))] = list.args.as_slice() else { return };
+    if clock.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| CLOCKS.contains(&fold(name).as_str())) {
+        let digits = cast_to(digits.clone(), SqlType::Int4);
+        clock.args = FunctionArguments::None;
+        *expr = call(PRECISION, vec![taken(expr), digits]);
+    }
 }
 
 /// A literal in quotes that is no value of the type is an error where it stands, whether or not it is ever evaluated.

@@ -33,6 +33,11 @@ pub(crate) fn relations(select: &Select) -> Vec<Called> {
     names
 }
 
+/// Only their names.
+pub(super) fn relation_names(select: &Select) -> Vec<String> {
+    relations(select).into_iter().map(|called| called.name).collect()
+}
+
 /// Whether a relation has columns that are written with the name of one of these.
 pub(crate) fn names_any(within: &TableFactor, tables: &[TableWithJoins]) -> bool {
     let mut names = vec![];
@@ -115,8 +120,8 @@ pub(crate) fn is_of_only_table(column: &Expr, select: &Select) -> bool {
 }
 
 /// `SELECT name FROM team ORDER BY (SELECT count(*) FROM member WHERE member.team = team.id)`: the planner sorts by columns of FROM that are no results
-/// only if the key names them by itself. So it does, in a condition that is never true.
-pub(crate) fn name_in_order(query: &mut Query) {
+/// only if the key names them by itself. So it does, in a condition that is never true. What `is_value` says to be computed outside reads none.
+pub(crate) fn name_in_order(query: &mut Query, is_value: fn(&Expr) -> bool) {
     let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) = (query.body.as_ref(), &mut query.order_by)
     else {
         return;
@@ -125,7 +130,7 @@ pub(crate) fn name_in_order(query: &mut Query) {
         return;
     }
     for key in keys {
-        let mut within = Within { outer: relations(select), inner: vec![], found: vec![] };
+        let mut within = Within { outer: relations(select), inner: vec![], found: vec![], is_value, values: 0 };
         let _: ControlFlow<()> = key.expr.visit(&mut within);
         if within.found.is_empty() {
             continue;
@@ -141,6 +146,9 @@ struct Within {
     outer: Vec<Called>,
     inner: Vec<Vec<Called>>,
     found: Vec<Expr>,
+    is_value: fn(&Expr) -> bool,
+    /// How many such expressions are under way.
+    values: usize,
 }
 
 impl Visitor for Within {
@@ -156,10 +164,17 @@ impl Visitor for Within {
         ControlFlow::Continue(())
     }
 
+    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        self.values -= usize::from((self.is_value)(expr));
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        self.values += usize::from((self.is_value)(expr));
         if let Expr::CompoundIdentifier(parts) = expr
             && let [relation, _] = parts.as_slice()
             && !self.inner.is_empty()
+            && self.values == 0
         {
             let name = fold(relation);
             let has = |relations: &Vec<Called>| relations.iter().any(|called| called.name == name);

@@ -59,6 +59,15 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             Keyword::TRIM if is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i + 2)) == Keyword::FROM => {
                 tokens.remove(i + 2);
             }
+            // EXPLAIN (ANALYZE on): the parser takes no reserved word for a value.
+            Keyword::ON
+                if keyword(tokens.first()) == Keyword::EXPLAIN
+                    && (is(tokens.get(i + 1), &Token::Comma) || is(tokens.get(i + 1), &Token::RParen))
+                    && is(tokens.get(1), &Token::LParen)
+                    && closing(&tokens, 1).is_some_and(|end| i < end) =>
+            {
+                tokens[i] = word(span, "TRUE");
+            }
             // What holds when nothing is said.
             Keyword::BETWEEN if is_word(tokens.get(i + 1), "ASYMMETRIC") => drop(tokens.remove(i + 1)),
             Keyword::EXCLUDE if is_word(tokens.get(i + 1), "NO") && is_word(tokens.get(i + 2), "OTHERS") => drop(tokens.drain(i..i + 3)),

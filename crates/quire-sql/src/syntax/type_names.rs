@@ -112,6 +112,12 @@ pub(crate) fn domain_of(data_type: &DataType) -> Option<TypeId> {
     domain_named(&name.value).map(|(id, _)| id)
 }
 
+/// Whether a type is `domain[]`, which is kept as an array of what the domain is over.
+pub(crate) fn is_array_of_domain(data_type: &DataType) -> bool {
+    let DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) = data_type else { return false };
+    domain_of(item).is_some() || is_array_of_domain(item)
+}
+
 pub(crate) fn custom_type(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> {
     let (schema, name) = split(name)?;
     if let (None, Some((_, ty))) = (&schema, domain_named(&name)) {

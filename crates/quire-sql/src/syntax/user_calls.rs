@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, ObjectName, ObjectNamePart,
 };
-use quire_types::FunctionId;
+use quire_types::{Catalog, FunctionId, FunctionVolatility};
 use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 
 /// Before the id.
-pub(crate) const PREFIX: &str = "function:";
+pub(crate) const PREFIX: &str = quire_optimizer::USER_FUNCTION;
 /// Behind the id of an aggregate.
 pub(crate) const AGGREGATE: &str = ":aggregate";
 
@@ -66,6 +66,12 @@ pub(crate) fn calls_function(expr: &Expr) -> bool {
         _ => ControlFlow::Continue(()),
     });
     found.is_break()
+}
+
+/// Whether an expression itself is a call of one that is volatile.
+pub(crate) fn is_volatile_call(expr: &Expr, catalog: &Catalog) -> bool {
+    let Expr::Function(call) = expr else { return false };
+    called(&call.name).and_then(|id| catalog.functions.get(id)).is_some_and(|function| function.volatility == FunctionVolatility::Volatile)
 }
 
 /// To the planner a call's name is the id alone.

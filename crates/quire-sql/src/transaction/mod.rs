@@ -1,6 +1,7 @@
 //! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
 
 pub(crate) mod cursor_places;
+pub(crate) mod cursor_rows;
 pub(crate) mod databases;
 pub(crate) mod default_privileges;
 pub(crate) mod deferred_checks;

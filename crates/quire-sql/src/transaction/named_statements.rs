@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use crate::base::result::WireType;
 use crate::syntax::source_text::SourceText;
 use crate::transaction::cursor_places::CursorPlace;
 
 #[derive(Default)]
 pub(crate) struct Listed {
-    pub(crate) statements: BTreeMap<String, ListedStatement>,
-    pub(crate) cursors: BTreeMap<String, ListedCursor>,
+    pub(crate) statements: Mutex<BTreeMap<String, ListedStatement>>,
+    /// Those of its functions, too.
+    pub(crate) cursors: Arc<Mutex<BTreeMap<String, ListedCursor>>>,
 }
 
 pub(crate) struct ListedStatement {

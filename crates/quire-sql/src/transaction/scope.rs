@@ -76,7 +76,7 @@ pub(crate) struct ScopeCell {
     database: DatabaseId,
     backend_pid: i32,
     /// Prepared statements and cursors of the session.
-    pub(crate) listed: Mutex<Listed>,
+    pub(crate) listed: Listed,
     /// What others tell the session.
     pub(crate) inbox: Arc<Inbox>,
     /// What the statement under way has said by `pg_notify`.
@@ -115,7 +115,7 @@ impl ScopeCell {
             login: None,
             database: FIRST_DATABASE.0,
             backend_pid: 0,
-            listed: Mutex::default(),
+            listed: Listed::default(),
             inbox: Arc::default(),
             saying: Mutex::default(),
             open_sessions: Arc::default(),
@@ -221,6 +221,7 @@ impl ScopeCell {
         ScopeCell {
             own_sequences: caller.own_sequences.clone(),
             inbox: caller.inbox.clone(),
+            listed: Listed { cursors: caller.listed.cursors.clone(), ..Listed::default() },
             trigger_depth: caller.trigger_depth.clone(),
             ..self
         }

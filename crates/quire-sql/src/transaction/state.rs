@@ -166,6 +166,11 @@ impl Transaction {
         self.began
     }
 
+    /// It begins later than the statement that it is of.
+    pub(crate) fn begin_at(&mut self, began: i64) {
+        self.began = began;
+    }
+
     /// Whether it has its turn with a row.
     pub(crate) fn has_turn(&self, key: RowKey) -> bool {
         self.turns.iter().any(|turn| turn.is_with(key))

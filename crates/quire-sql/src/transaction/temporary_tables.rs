@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::OnCommit;
-use quire_types::{Catalog, CatalogChange, CommentTarget, ConstraintKind, SchemaDef, SequenceDef, TableDef, TableId, ViewDef};
+use quire_types::{
+    Catalog, CatalogChange, CommentTarget, ConstraintKind, FunctionId, SchemaDef, SequenceDef, TableDef, TableId, TriggerDef, ViewDef,
+};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -22,6 +24,7 @@ pub(crate) struct TempObjects {
     pub(crate) views: BTreeMap<TableId, Arc<ViewDef>>,
     /// Those that columns own.
     pub(crate) sequences: BTreeMap<TableId, Arc<SequenceDef>>,
+    pub(crate) triggers: Vec<Arc<TriggerDef>>,
     pub(crate) rows: BTreeMap<TableId, PendingWrite>,
     pub(crate) comments: BTreeMap<CommentTarget, Arc<str>>,
     /// ON COMMIT, where it says that not all stays.
@@ -37,6 +40,11 @@ impl TempObjects {
         catalog.tables.extend(self.tables.iter().map(|(id, table)| (*id, table.clone())));
         catalog.views.extend(self.views.iter().map(|(id, view)| (*id, view.clone())));
         catalog.sequences.extend(self.sequences.iter().map(|(id, sequence)| (*id, sequence.clone())));
+        // Another session may have dropped a function, knowing nothing of these.
+        let has_function =
+            |trigger: &&Arc<TriggerDef>| trigger.function.0 < FunctionId::FIRST.0 || catalog.functions.get(trigger.function).is_some();
+        let triggers: Vec<_> = self.triggers.iter().filter(has_function).cloned().collect();
+        catalog.triggers.extend(triggers.into_iter().map(|trigger| ((trigger.table, trigger.name.clone()), trigger)));
         catalog.comments.extend(self.comments.iter().map(|(target, text)| (target.clone(), text.clone())));
     }
 
@@ -51,6 +59,7 @@ impl TempObjects {
         TempObjects {
             comments: comments.map(|(target, text)| (target.clone(), text.clone())).collect(),
             schema: Some(schema.clone()),
+            triggers: catalog.triggers.values().filter(|trigger| is_temporary_relation(trigger.table, catalog)).cloned().collect(),
             tables: tables.map(|(id, table)| (*id, table.clone())).collect(),
             views: views.map(|(id, view)| (*id, view.clone())).collect(),
             sequences: sequences.map(|(id, sequence)| (*id, sequence.clone())).collect(),
@@ -80,6 +89,7 @@ impl TempObjects {
                 OnCommit::PreserveRows => {}
             }
         }
+        self.triggers.retain(|trigger| self.tables.contains_key(&trigger.table) || self.views.contains_key(&trigger.table));
         let nothing = self.tables.is_empty() && self.views.is_empty() && self.sequences.is_empty();
         // Then the session's catalog is everyone's again.
         if nothing { TempObjects::default() } else { self }
@@ -96,7 +106,7 @@ impl TempObjects {
     }
 }
 
-fn is_temporary_relation(id: TableId, catalog: &Catalog) -> bool {
+pub(crate) fn is_temporary_relation(id: TableId, catalog: &Catalog) -> bool {
     let table = catalog.tables.get(&id).map(|table| table.schema);
     table.or_else(|| catalog.views.get(&id).map(|view| view.schema)) == Some(TEMP_SCHEMA)
 }
@@ -113,6 +123,7 @@ pub(crate) fn is_temporary(change: &CatalogChange, catalog: &Catalog) -> bool {
             catalog.sequences.get(id).is_some_and(|sequence| sequence.schema == TEMP_SCHEMA)
         }
         CatalogChange::SetComment { target, .. } => target.relation().is_some_and(|id| is_temporary_relation(id, catalog)),
+        CatalogChange::Trigger(change) => change.was.iter().chain(&change.now).any(|trigger| is_temporary_relation(trigger.table, catalog)),
         _ => false,
     }
 }

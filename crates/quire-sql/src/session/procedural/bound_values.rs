@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Query, Select, SelectItem, SetExpr, Statement,
-    Value as Literal, VisitorMut,
+    Distinct, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident, OrderByKind, Query, Select, SelectItem,
+    SetExpr, Statement, Value as Literal, VisitorMut,
 };
 use quire_functions::functions::TYPED_ROW;
 use quire_plpgsql::{Datum, Row, Value};
@@ -14,6 +14,7 @@ use quire_walk::VisitMut;
 use crate::SqlError;
 use crate::base::result::WireType;
 use crate::names::plpgsql_variables::FIELDS;
+use crate::names::row_expansion::is_spread;
 use crate::session::procedural::values::to_array;
 use crate::syntax::ast::call;
 use crate::syntax::bound_parameters::{literal, parameter_number, replace};
@@ -67,14 +68,36 @@ struct Fields<'a> {
 impl Fields<'_> {
     /// The fields that an expression stands for, with their names, as parameters that have been filled in.
     fn of(&self, expr: &Expr) -> Option<Vec<(String, Expr)>> {
-        let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
-        if name.0.last()?.as_ident()?.value != FIELDS {
-            return None;
-        }
-        let [FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter))] = list.args.as_slice() else { return None };
-        let value = self.values.get(parameter_number(parameter)?.checked_sub(1)?)?;
+        let parameter = match expr {
+            Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) if name.0.last()?.as_ident()?.value == FIELDS => {
+                let [FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter))] = list.args.as_slice() else { return None };
+                parameter
+            }
+            // `(r).*`
+            Expr::CompoundFieldAccess { root, access_chain } if is_spread(expr) && access_chain.len() == 1 => match root.as_ref() {
+                Expr::Nested(parameter) if self.is_row(parameter) => parameter.as_ref(),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let value = self.value(parameter)?;
         let Datum::Row(row) = &value.datum else { return Some(vec![]) };
         row.fields.iter().map(|(name, value)| Some((name.to_string(), expression(value).ok()?))).collect()
+    }
+
+    fn value(&self, expr: &Expr) -> Option<&Value> {
+        self.values.get(parameter_number(expr)?.checked_sub(1)?)
+    }
+
+    fn is_row(&self, expr: &Expr) -> bool {
+        self.value(expr).is_some_and(|value| matches!(value.datum, Datum::Row(_)))
+    }
+
+    /// `ORDER BY k`: the number that a variable has is no place among the results.
+    fn as_value(&self, key: &mut Expr) {
+        if self.value(key).is_some_and(|value| value.ty == SqlType::Int4) {
+            *key = cast_to(key.clone(), SqlType::Int8);
+        }
     }
 
     fn spread(&self, list: &mut Vec<Expr>) {
@@ -91,6 +114,9 @@ impl VisitorMut for Fields<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|order| &mut order.kind) {
+            keys.iter_mut().for_each(|key| self.as_value(&mut key.expr));
+        }
         if let SetExpr::Values(values) = query.body.as_mut() {
             values.rows.iter_mut().for_each(|row| self.spread(&mut row.content));
         }
@@ -98,6 +124,12 @@ impl VisitorMut for Fields<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
+            keys.iter_mut().for_each(|key| self.as_value(key));
+        }
+        if let Some(Distinct::On(keys)) = &mut select.distinct {
+            keys.iter_mut().for_each(|key| self.as_value(key));
+        }
         for item in std::mem::take(&mut select.projection) {
             let fields = if let SelectItem::UnnamedExpr(expr) = &item { self.of(expr) } else { None };
             match fields {
@@ -115,8 +147,7 @@ impl VisitorMut for Fields<'_> {
         match expr {
             // A row is NULL when all of it is.
             Expr::IsNull(row) | Expr::IsNotNull(row) => {
-                let value = parameter_number(row).and_then(|number| self.values.get(number.wrapping_sub(1)));
-                if let Some(Value { datum: Datum::Row(fields), .. }) = value {
+                if let Some(Value { datum: Datum::Row(fields), .. }) = self.value(row) {
                     let parts = fields.fields.iter().filter_map(|(_, value)| expression(value).ok());
                     **row = Expr::Tuple(parts.collect());
                 }

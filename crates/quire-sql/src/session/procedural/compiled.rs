@@ -11,7 +11,7 @@ use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Ident, Select, SelectItem, SetExpr, Statement};
 use quire_plpgsql::{Datum, Value};
-use quire_types::SqlType;
+use quire_types::{Catalog, FunctionDef, FunctionVolatility, SqlType};
 use quire_walk::visit_expressions;
 
 use crate::SqlError;
@@ -24,6 +24,7 @@ use crate::planner::wire_type::wire_type;
 use crate::planner::{query, row_expressions};
 use crate::session::procedural::values::{from_array, to_array};
 use crate::syntax::bound_parameters::{parameter_number, replace};
+use crate::syntax::identifiers::fold;
 use crate::syntax::type_names::domain_of;
 
 /// An expression as it was compiled, or found not to be one that can be.
@@ -32,6 +33,8 @@ pub(crate) struct Compiled {
     types: Vec<SqlType>,
     /// Settings that it depends on.
     planning: Arc<Planning>,
+    /// Where it calls functions of users, which are a part of it then: as they were defined.
+    definitions: Option<Arc<Catalog>>,
     ready: Option<Ready>,
 }
 
@@ -43,8 +46,9 @@ struct Ready {
 
 impl Compiled {
     /// Whether it serves values of these types.
-    pub(crate) fn is_for(&self, values: &[Value], planning: &Arc<Planning>) -> bool {
-        Arc::ptr_eq(&self.planning, planning)
+    pub(crate) fn is_for(&self, values: &[Value], statement: &StatementContext) -> bool {
+        Arc::ptr_eq(&self.planning, &statement.in_force().planning)
+            && self.definitions.as_ref().is_none_or(|then| Arc::ptr_eq(then, &statement.cell.catalog()))
             && self.types.len() == values.len()
             && self.types.iter().zip(values).all(|(ty, value)| *ty == value.ty)
     }
@@ -69,6 +73,20 @@ fn only_expression(statement: &Statement) -> Option<&Expr> {
     }
 }
 
+/// The functions of users that a statement may mean by its calls.
+fn called_functions<'a>(statement: &Statement, catalog: &'a Catalog) -> Vec<&'a Arc<FunctionDef>> {
+    let mut called = vec![];
+    let _: ControlFlow<()> = visit_expressions(statement, |expr| {
+        if let Expr::Function(call) = expr
+            && let Some(name) = call.name.0.last().and_then(|part| part.as_ident()).map(fold)
+        {
+            called.extend(catalog.functions.0.values().filter(|function| function.name == name));
+        }
+        ControlFlow::Continue(())
+    });
+    called
+}
+
 fn column(number: usize) -> String {
     format!("quire:{number}")
 }
@@ -77,11 +95,17 @@ impl StatementContext {
     /// Compiles an expression for values of such types.
     pub(crate) fn compiled(&self, statement: &Statement, values: &[Value]) -> Compiled {
         let types = values.iter().map(|value| value.ty).collect();
-        let ready = self.compile(statement, values).unwrap_or_else(|error| {
+        let catalog = self.cell.catalog();
+        let called = called_functions(statement, &catalog);
+        // Any other reads or changes what the transaction has, and may give something else each time.
+        let is_fixed = called.iter().all(|function| function.volatility == FunctionVolatility::Immutable);
+        let definitions = (is_fixed && !called.is_empty()).then(|| catalog.clone());
+        let ready = if is_fixed { self.compile(statement, values) } else { Ok(None) };
+        let ready = ready.unwrap_or_else(|error| {
             tracing::debug!(%error, "an expression of a function is run as a query");
             None
         });
-        Compiled { types, planning: self.in_force().planning.clone(), ready }
+        Compiled { types, planning: self.in_force().planning.clone(), definitions, ready }
     }
 
     fn compile(&self, statement: &Statement, values: &[Value]) -> Result<Option<Ready>, SqlError> {

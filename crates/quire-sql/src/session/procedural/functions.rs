@@ -13,7 +13,7 @@ use quire_types::{
     TriggerTiming, TypeId, is_range,
 };
 
-use crate::names::functions::{shown_type, signature, value_type};
+use crate::names::functions::{BPCHAR, is_polymorphic, shown_type, signature, value_type};
 use crate::planner::function_service::{FiredTrigger, Triggered};
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
@@ -32,6 +32,9 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
     let ty = |ty: FunctionType| match ty {
         FunctionType::VOID => Ok(Type::Void),
         FunctionType::TRIGGER => Ok(Type::Record),
+        // `character` by itself has the length 1.
+        FunctionType::System(BPCHAR) => statement.type_named("bpchar"),
+        ty if is_polymorphic(ty) => Err(SqlError::unsupported(format!("type {} in PL/pgSQL", shown_type(&catalog, &path, ty)))),
         ty => statement.type_named(&shown_type(&catalog, &path, ty)),
     };
     let argument = |argument: &quire_types::ArgumentDef| {
@@ -87,8 +90,14 @@ impl Session {
         gives: &FieldRef,
     ) -> Result<ArrayRef, SqlError> {
         let read = self.read_function(function)?;
-        let given = function.given().zip(arguments).map(|(argument, value)| from_array(value, 0, value_type(argument.ty)));
-        let call = Call { arguments: given.collect(), trigger: None };
+        let given = function.given().zip(arguments).map(|(argument, value)| match value_type(argument.ty) {
+            // Rows come as their texts.
+            ty @ SqlType::Composite(id) if id != TypeId::RECORD => {
+                Ok(from_array(&values::parts(value, id, &self.statement.statement_home())?, 0, ty))
+            }
+            ty => Ok(from_array(value, 0, ty)),
+        });
+        let call = Call { arguments: given.collect::<Result<_, SqlError>>()?, trigger: None };
         match self.call_plpgsql(&read, call).await? {
             Returned::Value(_) if function.returns == FunctionType::VOID && !function.is_procedure() => {
                 Ok(Arc::new(StringViewArray::from(vec![""])))
@@ -153,7 +162,7 @@ impl Session {
             row_type(TypeId::of_rows(fired.table.id), &catalog, &path).ok_or_else(|| SqlError::internal("a table's rows have no type"))?;
         let rows = fired.old.as_ref().or(fired.new.as_ref()).map(RecordBatch::num_rows);
         let Some(rows) = rows else {
-            let call = self.trigger_call(fired, None, None)?;
+            let call = self.trigger_call(fired, &ty, None, None)?;
             self.call_plpgsql(&read, call).await?;
             return Ok(None);
         };
@@ -168,7 +177,7 @@ impl Session {
                 made.extend(as_it_is());
                 continue;
             }
-            let call = self.trigger_call(fired, own(&fired.old), own(&fired.new))?;
+            let call = self.trigger_call(fired, &ty, own(&fired.old), own(&fired.new))?;
             match self.call_plpgsql(&read, call).await? {
                 Returned::Row(Some(value)) if changes => {
                     stays.push(true);
@@ -198,7 +207,7 @@ impl Session {
         RecordBatch::try_new(schema.clone(), columns.collect::<Result<_, _>>()?).map_err(internal)
     }
 
-    fn trigger_call(&self, fired: &FiredTrigger, old: Option<Value>, new: Option<Value>) -> Result<Call, SqlError> {
+    fn trigger_call(&self, fired: &FiredTrigger, rows: &Arc<RowType>, old: Option<Value>, new: Option<Value>) -> Result<Call, SqlError> {
         let trigger = &fired.trigger;
         let when = match trigger.timing {
             TriggerTiming::Before => "BEFORE",
@@ -217,6 +226,7 @@ impl Session {
         let call = TriggerCall {
             new,
             old,
+            rows: rows.clone(),
             name: trigger.name.clone(),
             when: when.into(),
             level: if trigger.for_each_row { "ROW" } else { "STATEMENT" }.into(),

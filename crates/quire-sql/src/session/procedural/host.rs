@@ -18,7 +18,6 @@ use crate::base::errors::datafusion_error;
 use crate::base::result::WireType;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::session::cursor_rows::Wanted;
 use crate::session::procedural::errors::{inner, lasting};
 use crate::session::procedural::results::{Stepped, Streamed, names, outcome, wanted};
 use crate::session::procedural::sql_text::{Origin, Text};
@@ -26,8 +25,11 @@ use crate::session::procedural::statements::{bound, cast_to_named, declared, rep
 use crate::session::procedural::values::{from_array, retyped, to_array};
 use crate::session::transaction_block::Block;
 use crate::syntax::casts::ast_type;
-use crate::syntax::pg_statement::Command;
+use crate::syntax::pg_statement::{Command, PgStatement};
+use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
+use crate::transaction::cursor_rows::Wanted;
+use crate::transaction::open_sessions;
 use crate::values::{Arrays, Home, Shape, named, write_styled};
 
 /// Pairs of types whose casts a session keeps.
@@ -146,7 +148,13 @@ impl Host for SessionHost<'_> {
     fn run<'a>(&'a mut self, query: Query<'a>, values: Vec<Value>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
             if let Some(value) = self.computed_at_once(query, &values)? {
-                return Ok(Outcome { columns: Some(vec!["?column?".into()]), rows: vec![vec![value]], count: 1, is_select: true });
+                return Ok(Outcome {
+                    columns: Some(vec!["?column?".into()]),
+                    types: vec![value.ty],
+                    rows: vec![vec![value]],
+                    count: 1,
+                    is_select: true,
+                });
             }
             if let Some(response) = self.run_again(query, &values).await {
                 return outcome(response?, rows_max).await;
@@ -190,6 +198,13 @@ impl Host for SessionHost<'_> {
 
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error> {
         shown(value, &self.session.statement.statement_home()).map_err(inner)
+    }
+
+    fn results_of(&mut self, call: &Prepared) -> Result<Vec<Option<usize>>, Error> {
+        let Command::Pg(statement) = text_in(call)?.command() else { return Ok(vec![]) };
+        let PgStatement::Routine(RoutineStatement::Call { call }) = statement.as_ref() else { return Ok(vec![]) };
+        let numbers = self.session.statement.result_parameters(call).map_err(inner)?;
+        Ok(numbers.into_iter().map(|number| number?.checked_sub(1)).collect())
     }
 
     fn type_named(&mut self, name: &str) -> Result<Type, Error> {
@@ -239,13 +254,7 @@ impl Host for SessionHost<'_> {
         scroll: Option<bool>,
     ) -> BoxFuture<'a, Result<String, Error>> {
         async move {
-            let name = name.map_or_else(
-                || {
-                    self.session.procedural.portals += 1;
-                    format!("<unnamed portal {}>", self.session.procedural.portals)
-                },
-                str::to_string,
-            );
+            let name = name.map_or_else(|| self.session.unnamed_portal(), str::to_string);
             let running = self.respond(declared(&name, query, &values, scroll));
             running.await?;
             Ok(name)
@@ -255,7 +264,7 @@ impl Host for SessionHost<'_> {
 
     fn fetch<'a>(&'a mut self, cursor: &'a str, direction: Direction, is_move: bool) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
-            let rows = self.session.fetched(self.session.cursor(cursor).map_err(inner)?, wanted(direction));
+            let rows = self.session.fetched(&self.session.cursor(cursor).map_err(inner)?, wanted(direction));
             outcome(Response::Rows(rows), if is_move { 0 } else { 1 }).await
         }
         .boxed()
@@ -266,7 +275,7 @@ impl Host for SessionHost<'_> {
         if cursor.locks_rows {
             return Ok(Box::new(Stepped { names: names(&cursor.columns), columns: cursor.columns.clone(), rows: cursor.rows.clone() }));
         }
-        Ok(Streamed::boxed(self.session.fetched(cursor, Wanted::Forward(usize::MAX))))
+        Ok(Streamed::boxed(self.session.fetched(&cursor, Wanted::Forward(usize::MAX))))
     }
 
     fn close(&mut self, cursor: &str) -> Result<(), Error> {
@@ -410,6 +419,17 @@ impl Session {
         .boxed()
     }
 
+    /// A name that no cursor has: functions that call each other count apart.
+    fn unnamed_portal(&mut self) -> String {
+        loop {
+            self.procedural.portals += 1;
+            let name = format!("<unnamed portal {}>", self.procedural.portals);
+            if self.cursor(&name).is_err() {
+                return name;
+            }
+        }
+    }
+
     /// COMMIT or ROLLBACK of a function that runs on.
     async fn end_within(&mut self, commits: bool, chains: bool) -> Result<(), SqlError> {
         let modes = match &self.block {
@@ -424,8 +444,9 @@ impl Session {
             let transaction = self.next_transaction().await?;
             self.open_block(transaction);
         }
-        if let (Some((isolation, read_only)), Block::Open(transaction)) = (modes, &mut self.block) {
-            (transaction.isolation, transaction.read_only) = (isolation, read_only);
+        if let Block::Open(transaction) = &mut self.block {
+            transaction.begin_at(open_sessions::now());
+            (transaction.isolation, transaction.read_only) = modes.unwrap_or((transaction.isolation, transaction.read_only));
         }
         ended.map(|_| ())
     }

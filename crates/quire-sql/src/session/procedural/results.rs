@@ -12,9 +12,9 @@ use quire_plpgsql::{Direction, Error, Outcome, RowSource, Value};
 use crate::SqlError;
 use crate::base::result::{OutputColumn, Rows};
 use crate::dml::response::Response;
-use crate::session::cursor_rows::{CursorRows, Wanted, wanted_rows};
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::values::from_array;
+use crate::transaction::cursor_rows::{CursorRows, Wanted, wanted_rows};
 
 /// Rows as values, of the columns' types.
 pub(super) fn converted(batch: &RecordBatch, columns: &[OutputColumn], rows_max: usize) -> Vec<Vec<Value>> {
@@ -35,7 +35,8 @@ pub(super) async fn outcome(response: Response, rows_max: usize) -> Result<Outco
     match response {
         Response::Rows(rows) => {
             let (columns, is_select) = (rows.columns.clone(), rows.tag == "SELECT");
-            let mut outcome = Outcome { columns: Some(names(&columns)), is_select, ..Outcome::default() };
+            let types = columns.iter().map(|column| column.ty.stored()).collect();
+            let mut outcome = Outcome { columns: Some(names(&columns)), types, is_select, ..Outcome::default() };
             let mut batches = stream(rows);
             while let Some(batch) = batches.next().await {
                 let batch = batch.map_err(inner)?;

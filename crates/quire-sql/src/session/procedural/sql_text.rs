@@ -86,8 +86,7 @@ impl Text {
         if self.origin.put_before == 0 {
             return Ok(None);
         }
-        let planning = &statement.in_force().planning;
-        let known = self.compiled.lock().clone().filter(|compiled| compiled.is_for(values, planning));
+        let known = self.compiled.lock().clone().filter(|compiled| compiled.is_for(values, statement));
         let compiled = known.unwrap_or_else(|| {
             let compiled = Arc::new(statement.compiled(query, values));
             *self.compiled.lock() = Some(compiled.clone());

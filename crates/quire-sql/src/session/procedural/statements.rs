@@ -95,6 +95,9 @@ pub(super) fn replaced(whole: &Value, ty: &Scalar, parts: &[Part], with: &Value)
     if is_slice {
         places.insert(0, expression(&Value::text(bounds))?);
     }
-    places.push(expression(with)?);
+    places.push(match (&with.datum, ty.ty.element()) {
+        (Datum::Row(_), Some(item)) => cast(expression(with)?, ast_type(item)),
+        _ => expression(with)?,
+    });
     subscript_assignments::changed(ty.ty, if is_slice { SLICE } else { PART }, places, expression(whole)?)
 }

@@ -15,9 +15,11 @@ use crate::base::result::OutputColumn;
 use crate::execution::guarded_operators::bytes_of;
 use crate::transaction::cursor_places::CursorPlace;
 
-pub(crate) type Cursors = HashMap<String, Cursor>;
+/// By their names. A session shares them with the functions that run in its transaction.
+pub(crate) type Cursors = Arc<parking_lot::Mutex<HashMap<String, Cursor>>>;
 
 /// One cursor. A FETCH's rows are taken from it as they are sent, so both hold it.
+#[derive(Clone)]
 pub(crate) struct Cursor {
     pub(crate) columns: Arc<Vec<OutputColumn>>,
     /// Each has the ids of the rows that it locks behind its columns.
