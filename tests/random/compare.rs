@@ -159,7 +159,11 @@ const INTERVAL: u32 = 1186;
 
 /// `1 day` and `24:00:00` are equal: either may stand for a group, be the least, or come first.
 fn one_spelling<'a>(value: &'a str, column: &Column) -> &'a str {
-    if column.oid == INTERVAL && value == "24:00:00" { "1 day" } else { value }
+    match (column.oid, value) {
+        (INTERVAL, "24:00:00") => "1 day",
+        (INTERVAL, "-24:00:00") => "-1 days",
+        _ => value,
+    }
 }
 
 /// Values that [`same_value`] takes for equal come together.

@@ -32,7 +32,9 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
         is_taken && sql.contains("GROUP BY") && sql.contains("$1")
     }),
     ("PostgreSQL 15 calculates the age of an infinite moment from its bits", |difference, sql| {
-        difference.kind == Kind::Refused && difference.cause.starts_with("22008 timestamp") && sql.contains("age(")
+        let is_ours = difference.kind == Kind::Refused && difference.cause.starts_with("22008 timestamp")
+            || difference.kind == Kind::WrongCode && difference.cause.starts_with("22008 for");
+        is_ours && sql.contains("age(")
     }),
 ];
 

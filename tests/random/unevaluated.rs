@@ -11,8 +11,8 @@ use crate::servers::{Outcome, Servers};
 use crate::statements::Statement;
 use crate::tree::{Body, Expr, From, Query, Select, Type, Visitor};
 
-/// Forms that are written to keep an error away: what they hold back has to stay unevaluated.
-const GUARDS: [&str; 4] = ["CASE", "coalesce(", " AND ", " OR "];
+/// Forms that are written to keep an error away: what they hold back has to stay unevaluated. That is all but their first argument.
+const GUARDS: [&str; 4] = ["CASE", "coalesce(", "{bool} AND ", "{bool} OR "];
 
 /// Whether each server's error, or our lack of time, is the other's too, of a part.
 pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgement) -> Result<bool> {
@@ -70,10 +70,9 @@ fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
         expr.clone().walk(&mut within);
         let from = if within.has_column { select.from.clone() } else { vec![] };
         parts.push(Query { with: query.with.clone(), ..Query::new(Body::Select(Box::new(Select::new([expr.clone()], from)))) });
-        if let Expr::Call(call) = expr
-            && (with_guarded || !GUARDS.iter().any(|guard| call.form.contains(guard)))
-        {
-            open.extend(&call.args);
+        if let Expr::Call(call) = expr {
+            let holds_back = !with_guarded && GUARDS.iter().any(|guard| call.form.contains(guard));
+            open.extend(call.args.iter().take(if holds_back { 1 } else { usize::MAX }));
         }
     }
     parts
