@@ -45,6 +45,16 @@ async fn a_query_string_holds_several_statements_in_one_transaction() -> Result<
 }
 
 #[tokio::test]
+async fn the_least_integer_is_one_behind_a_minus() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let negated = client.prepare_typed("SELECT -$1", &[Type::INT4]).await?;
+    ensure!(code(client.query_one(&negated, &[&i32::MIN]).await).as_deref() == Some("22003"));
+    ensure!(client.query_one(&negated, &[&-i32::MAX]).await?.get::<_, i32>(0) == i32::MAX);
+    Ok(())
+}
+
+#[tokio::test]
 async fn parameters_of_every_kind_come_back() -> Result<()> {
     let quire = Quire::dev().await?;
     in_time(async {

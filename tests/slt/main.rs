@@ -144,6 +144,7 @@ files! {
     select_constant_arrays,
     select_distinct_limits,
     select_float_keys,
+    select_for_each_row,
     select_forms,
     select_in_and_exists,
     select_joins,

@@ -416,9 +416,22 @@ fn limited(ty: SqlType, text: &str, n: u32) -> Result<&str, ValueError> {
 pub(super) fn int(ty: SqlType, text: &str) -> Result<i64, ValueError> {
     match parse_int(text.as_bytes()) {
         Ok(Some(value)) => Ok(value),
-        Ok(None) => Err(ValueError::invalid(ty, text)),
-        Err(()) => Err(ValueError::out_of_range(ty, text)),
+        Ok(None) if !begins_out_of_range(ty, text) => Err(ValueError::invalid(ty, text)),
+        Ok(None) | Err(()) => Err(ValueError::out_of_range(ty, text)),
     }
+}
+
+/// PostgreSQL reads digit by digit, and does not come to what stands behind too many of them.
+fn begins_out_of_range(ty: SqlType, text: &str) -> bool {
+    let bits = match ty {
+        SqlType::Int2 => i16::BITS,
+        SqlType::Int4 => i32::BITS,
+        SqlType::Int8 => i64::BITS,
+        _ => return false,
+    };
+    let text = text.trim_ascii_start();
+    let digits = text.strip_prefix(['+', '-']).unwrap_or(text).bytes().take_while(u8::is_ascii_digit);
+    digits.fold(0u64, |value, digit| value.saturating_mul(10).saturating_add((digit - b'0').into())) > 1 << (bits - 1)
 }
 
 /// Also the negative number whose 32 bits are the same.

@@ -44,7 +44,15 @@ fn values_read_and_print_as_in_postgres() {
         SqlType::Bool,
         &[("t", "t"), ("yes", "t"), ("OFF", "f"), ("0", "f"), ("o", "ERROR 22P02 invalid input syntax for type boolean: \"o\"")],
     );
-    check(SqlType::Int2, &[(" 7 ", "7"), ("-32768", "-32768"), ("32768", "ERROR 22003 value \"32768\" is out of range for type smallint")]);
+    check(
+        SqlType::Int2,
+        &[
+            (" 7 ", "7"),
+            ("-32768", "-32768"),
+            ("40000x", "ERROR 22003 value \"40000x\" is out of range for type smallint"),
+            ("32768", "ERROR 22003 value \"32768\" is out of range for type smallint"),
+        ],
+    );
     check(
         SqlType::Int4,
         &[

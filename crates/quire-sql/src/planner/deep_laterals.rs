@@ -1,20 +1,20 @@
 //! `FROM t, LATERAL (SELECT (SELECT … WHERE u.x = t.x))`: the planner looks for columns of the left side in the lateral query, but not in its
-//! subqueries: it has no join for them, or takes it for an ordinary relation. Such a one runs for each row.
+//! subqueries: it has no join for them, or takes it for an ordinary relation. Such a one runs for each row. So does one that it would refuse:
+//! with a window that reads the left side, or in a LEFT JOIN whose condition has a subquery that reads the rows.
 
 use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, Subquery, SubqueryAlias};
+use datafusion::logical_expr::{Expr, Join, JoinType, LogicalPlan, Subquery, SubqueryAlias};
 use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::expr_has_subquery;
-use crate::planner::per_row_subqueries::{State, lateral_on_condition, lateral_subquery, outer_references};
-use crate::planner::subqueries_below;
+use crate::planner::per_row_subqueries::{Correct, State, lateral_on_condition, lateral_subquery, outer_references};
 
 /// The plan with calls for such relations.
-pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
+pub(super) fn apply(plan: LogicalPlan, state: &State, correct: Correct<'_>) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Join(join) if !read_of_left(join)?.is_empty())))? {
         return Ok(plan);
     }
@@ -29,15 +29,13 @@ pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
             }
             _ => join.right.clone(),
         };
-        // What is in a call is not seen by the corrections that follow.
-        let right = Arc::new(subqueries_below::apply(Arc::unwrap_or_clone(right), state)?);
-        let called = lateral_on_condition(&Join { right, ..join.clone() }, state)?;
+        let called = lateral_on_condition(&Join { right, ..join.clone() }, state, correct)?;
         Ok(called.map_or_else(|| Transformed::no(node), Transformed::yes))
     })?;
     Ok(changed.data)
 }
 
-/// The columns of a join's left side that the right one reads, if it does so within a subquery or another LATERAL.
+/// The columns of a join's left side that the right one reads, if it is to run for each row.
 fn read_of_left(join: &Join) -> Result<Vec<Expr>> {
     let of_left = |plan: &LogicalPlan| -> Result<Vec<Expr>> {
         let read = outer_references(plan)?.into_iter().filter(|(_, column)| join.left.schema().has_column(column));
@@ -47,7 +45,10 @@ fn read_of_left(join: &Join) -> Result<Vec<Expr>> {
     let is_deep = join.right.exists(|node| {
         let is_lateral =
             matches!(node, LogicalPlan::Join(within) if lateral_subquery(within).is_some_and(|(lateral, _)| reads_left(lateral)));
-        Ok(is_lateral || node.expressions().iter().any(|expr| expr_has_subquery(expr, &reads_left)))
+        let is_window = matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(Expr::contains_outer));
+        Ok(is_lateral || is_window || node.expressions().iter().any(|expr| expr_has_subquery(expr, &reads_left)))
     })?;
-    if is_deep { of_left(&join.right) } else { Ok(vec![]) }
+    let reads_rows = |condition: &Expr| expr_has_subquery(condition, &|subquery| !subquery.outer_ref_columns.is_empty());
+    let is_asked = join.join_type == JoinType::Left && lateral_subquery(join).is_some() && join.filter.as_ref().is_some_and(reads_rows);
+    if is_deep || is_asked { of_left(&join.right) } else { Ok(vec![]) }
 }

@@ -9,21 +9,28 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery, Union, lit};
 use quire_walk::Walk;
 
-use crate::planner::per_row_subqueries::{State, lateral, outer_references};
+use crate::planner::per_row_subqueries::{Correct, State, lateral, outer_references};
 
 /// What tells that a row has found a partner.
 const MATCHED: &str = "quire:matched";
 
 /// The rows of a LEFT, RIGHT or FULL JOIN on a condition.
-pub(super) fn outer_join([left, right]: [&LogicalPlan; 2], kind: JoinType, condition: &Expr, state: &State) -> Result<LogicalPlan> {
+pub(super) fn outer_join(
+    [left, right]: [&LogicalPlan; 2],
+    kind: JoinType,
+    condition: &Expr,
+    state: &State,
+    correct: Correct<'_>,
+) -> Result<LogicalPlan> {
     let columns: Vec<Column> = left.schema().columns().into_iter().chain(right.schema().columns()).collect();
     let in_order = |rows: LogicalPlanBuilder| rows.project(columns.iter().cloned().map(Expr::Column))?.build();
     match kind {
-        JoinType::Left => in_order(with_partners(left, right, condition, state)?),
-        JoinType::Right => in_order(with_partners(right, left, condition, state)?),
+        JoinType::Left => in_order(with_partners(left, right, condition, state, correct)?),
+        JoinType::Right => in_order(with_partners(right, left, condition, state, correct)?),
         _ => {
-            let alone = with_partners(right, left, condition, state)?.filter(Expr::Column(Column::new_unqualified(MATCHED)).is_null())?;
-            let both = [with_partners(left, right, condition, state)?, alone];
+            let alone =
+                with_partners(right, left, condition, state, correct)?.filter(Expr::Column(Column::new_unqualified(MATCHED)).is_null())?;
+            let both = [with_partners(left, right, condition, state, correct)?, alone];
             // A union's columns are of no relation, and two may have one name.
             let numbered = || columns.iter().enumerate().map(|(at, column)| Expr::Column(column.clone()).alias(name(at)));
             let inputs = both.into_iter().map(|rows| rows.project(numbered())?.build().map(Arc::new));
@@ -45,7 +52,13 @@ fn named_again(columns: &[Column]) -> impl Iterator<Item = Expr> {
 }
 
 /// `kept LEFT JOIN other ON condition`, and behind its columns [`MATCHED`].
-fn with_partners(kept: &LogicalPlan, other: &LogicalPlan, condition: &Expr, state: &State) -> Result<LogicalPlanBuilder> {
+fn with_partners(
+    kept: &LogicalPlan,
+    other: &LogicalPlan,
+    condition: &Expr,
+    state: &State,
+    correct: Correct<'_>,
+) -> Result<LogicalPlanBuilder> {
     let condition = condition.clone().transform_up(|expr| match expr {
         Expr::Column(column) if !other.schema().has_column(&column) => {
             let field = kept.schema().qualified_field_from_column(&column)?.1.clone();
@@ -62,7 +75,7 @@ fn with_partners(kept: &LogicalPlan, other: &LogicalPlan, condition: &Expr, stat
     let partners = LogicalPlan::Subquery(Subquery { subquery: Arc::new(partners), outer_ref_columns, spans: Spans::new() });
     let join = LogicalPlanBuilder::from(kept.clone()).join_on(partners, JoinType::Left, [lit(true)])?.build()?;
     let rows = match &join {
-        LogicalPlan::Join(join) => lateral(join, state)?,
+        LogicalPlan::Join(join) => lateral(join, state, correct)?,
         _ => None,
     };
     let rows = rows.ok_or_else(|| DataFusionError::Internal("a join by each row is lateral".into()))?;

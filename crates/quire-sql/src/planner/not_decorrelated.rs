@@ -36,7 +36,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
             && is_lateral_misread(join)
         {
             let refused = || sql_error(SqlError::unsupported("a sub-query in the condition of this LATERAL join"));
-            return lateral_on_condition(join, state)?.map(Transformed::yes).ok_or_else(refused);
+            return lateral_on_condition(join, state, &Ok)?.map(Transformed::yes).ok_or_else(refused);
         }
         let is_filter = matches!(node, LogicalPlan::Filter(_));
         let certain = rewritten(node, |expr, around| match expr {

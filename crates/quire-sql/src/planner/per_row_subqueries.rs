@@ -46,12 +46,15 @@ const CALLED: &str = "quire:called";
 
 pub(crate) type State = Weak<RwLock<SessionState>>;
 
+/// What is yet to be done to a plan that goes into a call: see [`crate::planner::corrections`].
+pub(super) type Correct<'a> = &'a dyn Fn(LogicalPlan) -> Result<LogicalPlan>;
+
 /// The plan with its correlated subqueries as calls, when it reads a catalog.
-pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
+pub(super) fn apply(plan: LogicalPlan, state: &State, correct: Correct<'_>) -> Result<LogicalPlan> {
     if !reads_catalog(&plan)? {
         return Ok(plan);
     }
-    everywhere(plan, state, false)
+    everywhere(correct(plan)?, state, false)
 }
 
 /// The plan with its types resolved, and with calls for subqueries within which some subquery reads further out than the query around it, and
@@ -264,7 +267,7 @@ pub(crate) fn lateral_subquery(join: &Join) -> Option<(&Subquery, Option<&TableR
 }
 
 /// `LEFT, LATERAL (…)`: the rows for each row of the left side as a list, which is taken apart again; or the left side's rows with what is made of them.
-pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
+pub(super) fn lateral(join: &Join, state: &State, correct: Correct<'_>) -> Result<Option<LogicalPlan>> {
     let Some((subquery, alias)) = lateral_subquery(join) else { return Ok(None) };
     let filter = join.filter.as_ref().filter(|filter| !matches!(filter, Expr::Literal(ScalarValue::Boolean(Some(true)), _)));
     let keeps_all = match join.join_type {
@@ -284,8 +287,17 @@ pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>>
         let plan = LogicalPlanBuilder::from(rows).project(left.into_iter().chain(columns))?;
         return where_true(plan, filter)?.build().map(Some);
     }
+    let subquery = subquery.with_plan(Arc::new(correct(subquery.subquery.as_ref().clone())?));
     let outer = outer_references(&subquery.subquery)?;
-    let rows = call(Kind::Rows { keeps_all }, subquery, None, outer, state).alias(LATERAL);
+    // Not all of them need be of the left side.
+    let further: Vec<_> = outer.iter().filter(|(_, column)| !join.left.schema().has_column(column)).cloned().collect();
+    let rows = call(Kind::Rows { keeps_all }, &subquery, None, outer, state).transform_up(|expr| {
+        Ok(match further.iter().find(|(_, column)| expr.try_as_col() == Some(column)) {
+            Some((field, column)) => Transformed::yes(Expr::OuterReferenceColumn(field.clone(), column.clone())),
+            None => Transformed::no(expr),
+        })
+    })?;
+    let rows = rows.data.alias(LATERAL);
     let list = Column::new_unqualified(LATERAL);
     let mut fields = vec![];
     for (qualifier, field) in join.right.schema().iter() {
@@ -300,14 +312,16 @@ pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>>
 }
 
 /// Likewise of `LEFT JOIN LATERAL (…) ON condition`, where the planner has no join for it: the condition goes into the subquery.
-pub(crate) fn lateral_on_condition(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
-    let Some((subquery, alias)) = lateral_subquery(join).filter(|_| join.join_type == JoinType::Left) else { return lateral(join, state) };
+pub(super) fn lateral_on_condition(join: &Join, state: &State, correct: Correct<'_>) -> Result<Option<LogicalPlan>> {
+    let Some((subquery, alias)) = lateral_subquery(join).filter(|_| join.join_type == JoinType::Left) else {
+        return lateral(join, state, correct);
+    };
     let equal = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
-    let Some(condition) = conjunction(equal.chain(join.filter.clone())) else { return lateral(join, state) };
+    let Some(condition) = conjunction(equal.chain(join.filter.clone())) else { return lateral(join, state, correct) };
     if expr_has_subquery(&condition, &|_| true) {
         let rows = LogicalPlanBuilder::from(subquery.subquery.clone());
         let rows = if let Some(alias) = alias { rows.alias(alias.clone())? } else { rows };
-        return joins_by_row::outer_join([&join.left, &rows.build()?], JoinType::Left, &condition, state).map(Some);
+        return joins_by_row::outer_join([&join.left, &rows.build()?], JoinType::Left, &condition, state, correct).map(Some);
     }
     let inner = subquery.subquery.schema().columns();
     let condition = condition.transform_up(|expr| {
@@ -322,7 +336,7 @@ pub(crate) fn lateral_on_condition(join: &Join, state: &State) -> Result<Option<
     if let Some(alias) = alias {
         right = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(right), alias.clone())?);
     }
-    lateral(&Join { right: Arc::new(right), on: vec![], filter: None, ..join.clone() }, state)
+    lateral(&Join { right: Arc::new(right), on: vec![], filter: None, ..join.clone() }, state, correct)
 }
 
 fn where_true(plan: LogicalPlanBuilder, filter: Option<&Expr>) -> Result<LogicalPlanBuilder> {
@@ -334,7 +348,7 @@ fn where_true(plan: LogicalPlanBuilder, filter: Option<&Expr>) -> Result<Logical
 
 fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Join(join) = &node
-        && let Some(plan) = if in_conditions { lateral_on_condition(join, state)? } else { lateral(join, state)? }
+        && let Some(plan) = if in_conditions { lateral_on_condition(join, state, &Ok)? } else { lateral(join, state, &Ok)? }
     {
         return Ok(Transformed::yes(plan));
     }
@@ -455,6 +469,7 @@ pub(super) fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Colu
                 Expr::ScalarSubquery(subquery) => further_out(subquery, &inputs)?,
                 Expr::Exists(exists) => further_out(&exists.subquery, &inputs)?,
                 Expr::InSubquery(within) => further_out(&within.subquery, &inputs)?,
+                Expr::SetComparison(compared) => further_out(&compared.subquery, &inputs)?,
                 _ => vec![],
             });
             Ok(TreeNodeRecursion::Continue)

@@ -32,6 +32,7 @@ use crate::base::result::{OutputColumn, WireType};
 use crate::execution::task_context::task_context;
 use crate::planner::column_origins;
 use crate::planner::column_pruning::NamedColumns;
+use crate::planner::corrections::corrected;
 use crate::planner::functional_dependencies::TrueRelations;
 use crate::planner::index_forms;
 use crate::planner::per_row_subqueries::{State, reads_only_catalogs};
@@ -186,26 +187,6 @@ async fn logical_plan(state: &mut SessionState, session: &State, statement: Stat
         }
         _ => Ok(plan),
     }
-}
-
-/// A plan with PostgreSQL's meaning of its subqueries.
-fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan, DataFusionError> {
-    crate::planner::outer_values::apply(plan)
-        .and_then(crate::planner::ties::apply)
-        .and_then(crate::planner::repeated_keys::apply)
-        .and_then(crate::planner::set_operations::apply)
-        .and_then(crate::planner::intersect_except_all::apply)
-        .and_then(|plan| crate::planner::deep_laterals::apply(plan, session))
-        .and_then(|plan| crate::planner::subqueries_below::apply(plan, session))
-        .and_then(|plan| crate::planner::per_row_subqueries::apply(plan, session))
-        .and_then(crate::planner::correlated_columns::apply)
-        .and_then(crate::planner::exists_as_value::apply)
-        .and_then(crate::planner::in_subqueries::apply)
-        .and_then(crate::planner::volatile_values::subqueries_apart)
-        .and_then(crate::planner::scalar_subqueries::apply)
-        .and_then(crate::planner::aggregates_in_order::apply)
-        .and_then(crate::planner::windows_in_order::apply)
-        .and_then(crate::planner::unneeded_sorts::apply)
 }
 
 /// A plan that is no statement's, ready to start.

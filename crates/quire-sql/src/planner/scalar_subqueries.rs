@@ -24,12 +24,22 @@ const ONLY: &str = "quire:only";
 
 /// The plan with such subqueries cut to their only row.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !has_any(&plan)? {
+    cut(plan, |_| true)
+}
+
+/// Likewise, of those that read no row around them.
+pub(super) fn uncorrelated(plan: LogicalPlan) -> Result<LogicalPlan> {
+    cut(plan, |subquery| subquery.outer_ref_columns.is_empty() && is_to_be_cut(subquery))
+}
+
+fn cut(plan: LogicalPlan, is_meant: fn(&Subquery) -> bool) -> Result<LogicalPlan> {
+    let is_one = |subquery: &Subquery| is_meant(subquery) && (is_to_be_cut(subquery) || document(subquery).is_some());
+    if !contains_expression(&plan, |expr| matches!(expr, Expr::ScalarSubquery(subquery) if is_one(subquery)))? {
         return Ok(plan);
     }
     let changed = plan.transform_up_throughout(|node| {
         rewritten(node, |expr, _| match expr {
-            Expr::ScalarSubquery(subquery) if is_to_be_cut(&subquery) || document(&subquery).is_some() => {
+            Expr::ScalarSubquery(subquery) if is_one(&subquery) => {
                 let ty = document(&subquery);
                 let value = if is_to_be_cut(&subquery) { only(subquery)? } else { Expr::ScalarSubquery(subquery) };
                 // What runs knows of a subquery's value no more than its Arrow type.
@@ -42,13 +52,6 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         })
     })?;
     Ok(changed.data)
-}
-
-fn has_any(plan: &LogicalPlan) -> Result<bool> {
-    contains_expression(
-        plan,
-        |expr| matches!(expr, Expr::ScalarSubquery(subquery) if is_to_be_cut(subquery) || document(subquery).is_some()),
-    )
 }
 
 /// The type that a subquery gives, if Arrow's does not say it. What is looked for by a uuid is found without.

@@ -17,20 +17,20 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::joins_by_row;
 use crate::planner::node_expressions::{lasting_columns, subquery_of};
-use crate::planner::per_row_subqueries::{State, lateral_subquery, outer_references};
+use crate::planner::per_row_subqueries::{Correct, State, lateral_subquery, outer_references};
 
 /// What the columns are called that a sort is by.
 const KEY: &str = "quire:key_";
 
 /// The plan with such sub-queries where the planner takes them.
-pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
+pub(super) fn apply(plan: LogicalPlan, state: &State, correct: Correct<'_>) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(is_to_move(node)))? {
         return Ok(plan);
     }
     let changed = plan.transform_up_throughout(|node| match node {
         node if !is_to_move(&node) => Ok(Transformed::no(node)),
         LogicalPlan::Sort(sort) => by_columns(sort).map(Transformed::yes),
-        LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join, state).map(Transformed::yes),
+        LogicalPlan::Join(join) if join.join_type.is_outer() => conditions_below(join, state, correct).map(Transformed::yes),
         LogicalPlan::Join(join) => conditions_above(join).map(Transformed::yes),
         LogicalPlan::Aggregate(aggregate) => grouped(aggregate).map(Transformed::yes),
         LogicalPlan::Distinct(Distinct::On(distinct)) => first_rows(distinct).map(Transformed::yes),
@@ -112,16 +112,15 @@ impl Below {
 }
 
 /// A plan with the names that its columns had, without any that came below.
-fn named_as(plan: LogicalPlan, given: &DFSchemaRef, made: impl Iterator<Item = usize>) -> Result<LogicalPlan> {
+fn named_as(plan: LogicalPlan, given: Vec<Column>, made: impl Iterator<Item = usize>) -> Result<LogicalPlan> {
     let own = plan.schema().columns();
     // The number of a grouping set is gone when `grouping()` has been planned.
-    let columns =
-        given.columns().into_iter().zip(made).filter(|(column, _)| column.name != Aggregate::INTERNAL_GROUPING_ID).map(|(column, at)| {
-            match own[at] == column {
-                true => Expr::Column(column),
-                false => Expr::Column(own[at].clone()).alias_qualified(column.relation, column.name),
-            }
-        });
+    let columns = given.into_iter().zip(made).filter(|(column, _)| column.name != Aggregate::INTERNAL_GROUPING_ID).map(|(column, at)| {
+        match own[at] == column {
+            true => Expr::Column(column),
+            false => Expr::Column(own[at].clone()).alias_qualified(column.relation, column.name),
+        }
+    });
     let columns: Vec<Expr> = columns.collect();
     LogicalPlanBuilder::from(plan).project(columns)?.build()
 }
@@ -131,7 +130,7 @@ fn grouped(aggregate: Aggregate) -> Result<LogicalPlan> {
     let mut below = Below::default();
     let (keys, functions) = (below.read(group_expr)?, below.read(aggr_expr)?);
     let plan = LogicalPlan::Aggregate(Aggregate::try_new(below.above(input)?, keys, functions)?);
-    named_as(plan, &schema, 0..)
+    named_as(plan, schema.columns(), 0..)
 }
 
 fn first_rows(distinct: DistinctOn) -> Result<LogicalPlan> {
@@ -146,17 +145,20 @@ fn first_rows(distinct: DistinctOn) -> Result<LogicalPlan> {
     let order = sort_expr.map(sorted).transpose()?;
     let columns: Vec<Expr> = lasting_columns(input.schema()).map(Expr::Column).collect();
     let input = Arc::new(LogicalPlanBuilder::from(input).project(columns)?.build()?);
-    named_as(LogicalPlan::Distinct(Distinct::On(DistinctOn::try_new(on, items, order, below.above(input)?)?)), &schema, 0..)
+    named_as(LogicalPlan::Distinct(Distinct::On(DistinctOn::try_new(on, items, order, below.above(input)?)?)), schema.columns(), 0..)
 }
 
 fn windows(window: Window) -> Result<LogicalPlan> {
     let Window { input, window_expr, schema } = window;
+    // The input may have lost a column since the node was made.
+    let mut names = input.schema().columns();
+    names.extend(schema.columns().split_off(schema.fields().len() - window_expr.len()));
     let mut below = Below::default();
     let functions = below.read(window_expr)?;
     // They come behind the columns of the input, which has some more now.
     let (given, more) = (input.schema().fields().len(), below.0.len());
     let plan = LogicalPlanBuilder::from(below.above(input)?.as_ref().clone()).window(functions)?.build()?;
-    named_as(plan, &schema, (0..given).chain(given + more..))
+    named_as(plan, names, (0..given).chain(given + more..))
 }
 
 fn by_columns(sort: Sort) -> Result<LogicalPlan> {
@@ -189,7 +191,7 @@ fn conditions_above(mut join: Join) -> Result<LogicalPlan> {
 }
 
 /// An outer join whose sub-queries are on its sides, if none reads both.
-fn conditions_below(join: Join, state: &State) -> Result<LogicalPlan> {
+fn conditions_below(join: Join, state: &State, correct: Correct<'_>) -> Result<LogicalPlan> {
     let Join { left, right, on, filter, join_type, join_constraint, schema, null_equality, null_aware } = join;
     let reads = |expr: &Expr, side: &DFSchemaRef| columns_read(expr).map_or(true, |read| read.iter().any(|column| side.has_column(column)));
     let schemas = [left.schema().clone(), right.schema().clone()];
@@ -220,7 +222,7 @@ fn conditions_below(join: Join, state: &State) -> Result<LogicalPlan> {
     let joined = match conjunction(conditions) {
         Some(filter) if filter.exists(|expr| Ok(needs_a_side(expr)))? => {
             let condition = on.into_iter().fold(filter, |all, (left, right)| left.eq(right).and(all));
-            joins_by_row::outer_join([&left, &right], join_type, &condition, state)?
+            joins_by_row::outer_join([&left, &right], join_type, &condition, state, correct)?
         }
         filter => LogicalPlan::Join(Join::try_new(left, right, on, filter, join_type, join_constraint, null_equality, null_aware)?),
     };

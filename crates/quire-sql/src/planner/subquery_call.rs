@@ -101,6 +101,10 @@ fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> Result<Logi
                 of.subquery = within(of.subquery, inputs)?;
                 Ok(Transformed::yes(Expr::InSubquery(of)))
             }
+            Expr::SetComparison(mut compared) => {
+                compared.subquery = within(compared.subquery, inputs)?;
+                Ok(Transformed::yes(Expr::SetComparison(compared)))
+            }
             other => Ok(Transformed::no(other)),
         })
     })?;
@@ -334,7 +338,7 @@ impl Apply {
     /// The subquery with constants in the places of the columns around it, its types resolved.
     fn with_constants(&self, session: &SessionState, constants: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
         let values = self.columns.iter().cloned().zip(constants).collect();
-        let mut plan = apply(substituted(self.plan.as_ref().clone(), &values)?, &self.state)?;
+        let mut plan = apply(substituted(self.plan.as_ref().clone(), &values)?, &self.state, &Ok)?;
         if matches!(self.kind, Kind::Exists { .. }) {
             plan = LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?;
         }

@@ -15,7 +15,7 @@ use quire_walk::{VisitMut, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::base::result::{ParamValue, WireType};
-use crate::syntax::casts::{cast_to, null_array, scalar_literal};
+use crate::syntax::casts::{cast_to, integer_literal, null_array, scalar_literal};
 use crate::syntax::column_names::{column_name, is_column, name_columns};
 use crate::syntax::identifiers::fold;
 use crate::values::{Shape, Style, write_array};
@@ -165,8 +165,10 @@ pub(crate) fn literal(value: &ParamValue, ty: WireType) -> Result<Expr, SqlError
     Ok(parameter_literal(value, 0, scalar))
 }
 
-/// A parameter's value. Digits by themselves would be an int4, whatever the parameter is, unless they are more than that can have.
+/// A parameter's value. Digits by themselves would be an int4, whatever the parameter is, unless they are more than that can have:
+/// as those of the least int4 are behind a minus.
 pub(crate) fn parameter_literal(array: &arrow::array::ArrayRef, row: usize, ty: SqlType) -> Expr {
     let literal = scalar_literal(array, row, ty);
-    if array.is_valid(row) && matches!(ty, SqlType::Int2 | SqlType::Int8) { cast_to(literal, ty) } else { literal }
+    let needs_type = matches!(ty, SqlType::Int2 | SqlType::Int8) || ty == SqlType::Int4 && integer_literal(&literal) == Some(i32::MIN);
+    if array.is_valid(row) && needs_type { cast_to(literal, ty) } else { literal }
 }

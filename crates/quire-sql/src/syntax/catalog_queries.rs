@@ -9,9 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion_pg_catalog::sql::rules::{
-    ResolveUnqualifiedIdentifier, RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule,
-};
+use datafusion_pg_catalog::sql::rules::{RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule};
 use quire_walk::{Visit, VisitMut};
 
 use crate::postgres::relations;
@@ -32,7 +30,7 @@ pub(crate) fn rewrite(statement: Statement) -> Statement {
     let mut relations = Relations(HashMap::new());
     let _: ControlFlow<()> = Visit::visit(&statement, &mut relations);
     let _: ControlFlow<()> = VisitMut::visit(&mut statement, &mut Catalogs { relations: relations.0, selects: vec![] });
-    let rules: [&dyn SqlStatementRewriteRule; 3] = [&ResolveUnqualifiedIdentifier, &RewriteArrayAnyAllOperation, &RewritePgCatalogOperator];
+    let rules: [&dyn SqlStatementRewriteRule; 2] = [&RewriteArrayAnyAllOperation, &RewritePgCatalogOperator];
     rules.into_iter().fold(statement, |statement, rule| rule.rewrite(statement))
 }
 

@@ -221,11 +221,17 @@ pub(crate) fn name_derived(query: &mut Query) {
 /// the planner would forget whose it is now.
 pub(crate) fn name_outer(query: &mut Query) {
     let sorted = sorted_columns(query);
-    let Some(select) = leading_select(&mut query.body) else { return };
+    if let Some(select) = leading_select(&mut query.body) {
+        name_outer_in(select, |name| !sorted.contains(name));
+    }
+}
+
+/// Likewise of a select, for those of some names.
+pub(crate) fn name_outer_in(select: &mut Select, is_meant: impl Fn(&String) -> bool) {
     for item in &mut select.projection {
         if let SelectItem::UnnamedExpr(expr) = item
             && is_column(expr)
-            && let Some(name) = figure(expr).filter(|name| !sorted.contains(name))
+            && let Some(name) = figure(expr).filter(&is_meant)
         {
             *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', name) };
         }

@@ -198,6 +198,9 @@ impl Rewriter {
                 Ok(())
             }
             SetExpr::SetOperation { left, op, right, .. } => {
+                if let (SetExpr::Select(select), 1..) = (right.as_mut(), self.within) {
+                    column_names::name_outer_in(select, |_| true);
+                }
                 name_apart(right);
                 // INTERSECT and EXCEPT are joins by the columns' names alone.
                 if *op != SetOperator::Union {

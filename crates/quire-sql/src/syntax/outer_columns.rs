@@ -6,13 +6,16 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Visitor,
+    BinaryOperator, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor,
+    TableWithJoins, Visitor,
 };
 use quire_walk::{Visit, visit_expressions};
 
+use crate::syntax::ast::has_subquery;
 use crate::syntax::column_names::{item_name, parts, sorted_columns};
 use crate::syntax::expressions::{case, nested, null, taken};
 use crate::syntax::function_forms::all_of;
+use crate::syntax::grouping::meant;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
 
@@ -120,7 +123,8 @@ pub(crate) fn is_of_only_table(column: &Expr, select: &Select) -> bool {
 }
 
 /// `SELECT name FROM team ORDER BY (SELECT count(*) FROM member WHERE member.team = team.id)`: the planner sorts by columns of FROM that are no results
-/// only if the key names them by itself. So it does, in a condition that is never true. What `is_value` says to be computed outside reads none.
+/// only if the key names them by itself. So it does, in a condition that is never true. What `is_value` says to be computed outside reads none,
+/// nor does a key of GROUP BY.
 pub(crate) fn name_in_order(query: &mut Query, is_value: fn(&Expr) -> bool) {
     let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) = (query.body.as_ref(), &mut query.order_by)
     else {
@@ -129,8 +133,12 @@ pub(crate) fn name_in_order(query: &mut Query, is_value: fn(&Expr) -> bool) {
     if select.distinct.is_some() {
         return;
     }
+    let grouped = if let GroupByExpr::Expressions(grouped, _) = &select.group_by { grouped.as_slice() } else { &[] };
+    let grouped: Vec<&Expr> =
+        grouped.iter().flat_map(keys_in).map(|key| meant(key, &select.projection)).filter(|key| has_subquery(key)).collect();
+    let is_value = |expr: &Expr| is_value(expr) || grouped.contains(&expr);
     for key in keys {
-        let mut within = Within { outer: relations(select), inner: vec![], found: vec![], is_value, values: 0 };
+        let mut within = Within { outer: relations(select), inner: vec![], found: vec![], is_value: &is_value, values: 0 };
         let _: ControlFlow<()> = key.expr.visit(&mut within);
         if within.found.is_empty() {
             continue;
@@ -141,17 +149,25 @@ pub(crate) fn name_in_order(query: &mut Query, is_value: fn(&Expr) -> bool) {
     }
 }
 
+/// The keys that an item of GROUP BY has.
+fn keys_in(item: &Expr) -> Vec<&Expr> {
+    match item {
+        Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) => sets.iter().flatten().collect(),
+        key => vec![key],
+    }
+}
+
 /// Finds the columns of some relations that the sub-queries of an expression read.
-struct Within {
+struct Within<'a> {
     outer: Vec<Called>,
     inner: Vec<Vec<Called>>,
     found: Vec<Expr>,
-    is_value: fn(&Expr) -> bool,
+    is_value: &'a dyn Fn(&Expr) -> bool,
     /// How many such expressions are under way.
     values: usize,
 }
 
-impl Visitor for Within {
+impl Visitor for Within<'_> {
     type Break = ();
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {

@@ -6,6 +6,7 @@ use super::calendar::{to_local, to_utc};
 use super::column_builders::{Row, dates, timestamptzs};
 use super::overloads::{Function, Gives, Kind, each2, form};
 use crate::SqlError;
+use crate::values::datetime::is_day;
 
 mod pattern;
 
@@ -64,8 +65,9 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
             "to_date",
             vec![form(&[Text, Text], Gives::Is(Date), |call| {
                 dates(each2(call.text(0), call.text(1), |text, pattern| {
-                    let read = read::moment(text, pattern)?;
-                    i32::try_from(read.civil.days()).map(Some).map_err(|_| SqlError::new("22008", "date out of range"))
+                    let days = read::moment(text, pattern)?.civil.days();
+                    let day = i32::try_from(days).ok().filter(|_| is_day(days));
+                    day.map(Some).ok_or_else(|| SqlError::new("22008", format!("date out of range: \"{text}\"")))
                 }))
             })],
         ),
