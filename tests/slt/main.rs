@@ -106,6 +106,7 @@ files! {
     insert_conflict,
     insert_conflict_keys,
     insert_parts,
+    literals_beside_limits,
     locking,
     long_values,
     maintenance,

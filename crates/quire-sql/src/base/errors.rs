@@ -250,6 +250,7 @@ const PLANNING: &[(&str, &str, &str)] = &[
     ("for select distinct, order by", "42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list"),
     ("invalid escape character in like", "22025", "invalid escape string"),
     ("non-boolean predicate", "42804", "argument of WHERE must be type boolean"),
+    ("to common types in case when", "42804", "CASE types cannot be matched"),
     ("specified more than once", "42712", ""),
     ("there is no field name overlap", "42846", "could not convert a range to one of another type"),
 ];
@@ -268,6 +269,7 @@ const RUNNING: &[(&str, &str, &str)] = &[
     ),
     // `t.x`, where t has no x but a column called t.
     ("cannot access field at argument", "42703", "a column that is named with its relation does not exist"),
+    ("function 'coalesce' user-defined coercion failed", "42804", "COALESCE types cannot be matched"),
     ("negative count not allowed", "22011", "negative substring length not allowed"),
     ("negative substring length", "22011", "negative substring length not allowed"),
     ("field position must not be zero", "22023", "field position must not be zero"),

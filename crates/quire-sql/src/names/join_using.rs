@@ -95,6 +95,11 @@ impl Written<'_> {
         Some(self.columns(&mut from.to_vec())?.into_iter().map(|column| (column.name, column.expr)).collect())
     }
 
+    /// Only their names.
+    fn names_in(&mut self, from: &[TableWithJoins]) -> Option<Vec<String>> {
+        Some(self.columns(&mut from.to_vec())?.into_iter().map(|column| column.name).collect())
+    }
+
     /// Puts what columns stand for where an expression names them by themselves, also within its subqueries.
     pub(super) fn name_columns(&mut self, within: &mut Expr, columns: &[(String, Expr)]) {
         let merged = |(name, expr): &(String, Expr)| Column { name: name.clone(), expr: expr.clone(), is_merged: true };
@@ -401,15 +406,23 @@ impl VisitorMut for Merged<'_, '_> {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         self.written.enter(query);
-        let of_select = |select: &Select, written: &mut Written<'_>| {
-            let mut from = select.from.clone();
-            written.columns(&mut from).map(|columns| columns.into_iter().map(|column| column.name).collect())
-        };
+        // Those that its ORDER BY may mean.
         let hidden = match query.body.as_ref() {
-            SetExpr::Select(select) => of_select(select, self.written),
+            _ if query.order_by.is_none() => Some(vec![]),
+            SetExpr::Select(select) => self.written.names_in(&select.from),
             _ => None,
         };
         self.hidden.push(hidden);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.hidden.push(self.written.names_in(&select.from));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, _: &mut Select) -> ControlFlow<()> {
+        self.hidden.pop();
         ControlFlow::Continue(())
     }
 

@@ -125,13 +125,15 @@ pub(crate) fn is_of_session(value: &ScalarValue, ty: SqlType) -> bool {
     }
 }
 
-/// For an array the type whose items have room for all that may be compared with them.
+/// The type of a literal beside values of a type: nothing is cut or rounded to what they, or their items, have room for.
 pub(crate) fn roomy(ty: SqlType) -> SqlType {
-    match ty.element() {
-        Some(SqlType::Varchar(_) | SqlType::Char(_)) => SqlType::Text.array(),
-        Some(SqlType::Numeric { .. }) => SqlType::NUMERIC.array(),
-        Some(SqlType::Bit(_)) => SqlType::Bit(None).array(),
-        _ => ty,
+    match ty {
+        SqlType::Array(item) if matches!(item.ty(), SqlType::Varchar(_) | SqlType::Char(_)) => SqlType::Text.array(),
+        SqlType::Array(item) => roomy(item.ty()).array(),
+        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
+        SqlType::Bit(_) => SqlType::Bit(None),
+        SqlType::Varbit(_) => SqlType::Varbit(None),
+        other => other,
     }
 }
 

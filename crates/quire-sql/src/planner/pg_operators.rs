@@ -26,7 +26,7 @@ use crate::planner::operands::{
 };
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
-    type_coercion, unnested_arrays, window_keys,
+    type_coercion, unnested_arrays, untyped_literals, window_keys,
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
 use crate::syntax::type_operators::{CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
@@ -63,6 +63,7 @@ impl ExprPlanner for PgOperators {
             return Ok(PlannerResult::Planned(narrowed(Side::of(left, DataType::Int64)).expr));
         }
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == CHOSEN) {
+            let left = untyped_literals::in_results(left, schema)?;
             return Ok(PlannerResult::Planned(type_coercion::settled(jsonb_operators::chosen(left, schema), schema)?));
         }
         if let BinaryOperator::PGCustomBinaryOperator(name) = &op
@@ -130,7 +131,8 @@ impl ExprPlanner for PgOperators {
     }
 
     fn plan_array_literal(&self, items: Vec<Expr>, schema: &DFSchema) -> Result<PlannerResult<Vec<Expr>>> {
-        let Some(ty) = noted_item(&items, schema) else { return self.array_of(items, schema) };
+        let Some(ty) = noted_item(&items, schema) else { return self.array_of(untyped_literals::among_numerics(items, schema)?, schema) };
+        let ty = if items.iter().any(is_text_literal) { roomy(ty) } else { ty };
         let items = items.into_iter().map(|item| if is_text_literal(&item) { as_type(item, ty) } else { item }).collect();
         let array = match self.array_of(items, schema)? {
             PlannerResult::Planned(array) => array,
@@ -442,6 +444,7 @@ impl PgOperators {
         }
         let items = crate::planner::composites::of_one_type(items, &types);
         let items = match exact_operands::number(&types).or_else(|| digits_of_each(&types)) {
+            _ if let Some(float) = type_coercion::float(&types) => items.into_iter().map(|item| as_type(item, float)).collect(),
             Some(number) => {
                 let items = items.into_iter().zip(&types).map(|(item, given)| exact_operands::as_number(item, given, &number));
                 items.collect::<Result<_>>()?

@@ -229,6 +229,11 @@ async fn with_arguments(state: &mut SessionState, statement: Statement, mut erro
     if let Err(typed) = typed.map_err(datafusion_error)
         && typed.message.starts_with(&format!("function {name}("))
     {
+        // To PostgreSQL these are no functions.
+        if let (true, Some((_, types))) = (crate::planner::type_coercion::CHOOSING.contains(&name), typed.message.split_once('(')) {
+            let types = types.trim_end_matches(") does not exist").replace(", ", " and ");
+            return SqlError::new("42804", format!("{} types {types} cannot be matched", name.to_uppercase()));
+        }
         error.message = typed.message;
     }
     error

@@ -147,6 +147,11 @@ pub(super) fn real(types: &[DataType]) -> Option<DataType> {
     (has_numerics && types.contains(&DataType::Float32) && !types.contains(&DataType::Float64)).then_some(DataType::Float32)
 }
 
+/// The type of floats and numerics of which one is chosen.
+pub(super) fn float(types: &[DataType]) -> Option<SqlType> {
+    real(types).or_else(|| double(types)).as_ref().and_then(SqlType::of_arrow)
+}
+
 /// Double precision, if there are numerics and floats.
 fn double(types: &[DataType]) -> Option<DataType> {
     (types.iter().any(is_decimal) && types.iter().any(DataType::is_floating)).then_some(DataType::Float64)

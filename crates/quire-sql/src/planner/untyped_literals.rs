@@ -1,7 +1,7 @@
 //! Quoted literals among values of one type, in IN lists, CASE, coalesce and the like.
 //!
 //! They have that type and are read by its input function: `d IN ('12/31/99', 'today')`. DataFusion would cast them by Arrow's rules, which
-//! know a single format of dates, or find no common type.
+//! know a single format of dates and round a number to the digits of the others, or find no common type.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit};
-use quire_functions::functions::{cast_scalar, cast_udf};
+use quire_functions::functions::{cast_scalar, cast_udf, written_scale};
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -22,11 +22,25 @@ use crate::values::Home;
 /// Functions that give one of their arguments.
 const CHOOSING: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 
+/// Functions that take an array and items for it.
+const OF_ITEMS: [&str; 6] = ["array_append", "array_prepend", "array_replace", "array_remove", "array_position", "array_positions"];
+
 /// The plan with such literals in their types. Types are not resolved in it yet.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_expression(&plan, |expr| sought(expr).is_some() || groups(expr).iter().any(|group| has_untyped(group)))? {
+    if !contains_expression(&plan, |expr| {
+        sought(expr).is_some() || takes_untyped_item(expr) || groups(expr).iter().any(|group| has_untyped(group))
+    })? {
         return Ok(plan);
     }
+    everywhere(plan)
+}
+
+/// Likewise if one is looked for in a subquery, which is about to become a comparison that the planner has not seen.
+pub(super) fn if_sought(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if contains_expression(&plan, |expr| sought(expr).is_some())? { everywhere(plan) } else { Ok(plan) }
+}
+
+fn everywhere(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
         rewritten(node, |expr, _| typed(expr, &schema))
@@ -44,7 +58,22 @@ fn sought(expr: &Expr) -> Option<SqlType> {
     let (Expr::InSubquery(InSubquery { expr, subquery, .. }) | Expr::SetComparison(SetComparison { expr, subquery, .. })) = expr else {
         return None;
     };
-    SqlType::of_field(subquery.subquery.schema().fields().first()?).filter(|ty| is_untyped(expr) && rank(ty) > 0).map(roomy)
+    SqlType::of_field(subquery.subquery.schema().fields().first()?).filter(|ty| is_untyped(expr) && rank(ty) > 0)
+}
+
+fn takes_untyped_item(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(ScalarFunction { func, args }) if OF_ITEMS.contains(&func.name()) && args.iter().any(is_untyped))
+}
+
+/// Literals among numerics, or beside an array of them, as numbers with their own digits. Others stay as they are.
+pub(super) fn among_numerics(values: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+    if !values.iter().any(is_untyped) {
+        return Ok(values);
+    }
+    let types = values.iter().filter_map(|value| SqlType::of_field(operand_field(value, schema).ok()?.as_ref()));
+    let ty =
+        types.map(|ty| ty.element().unwrap_or(ty)).max_by_key(rank).filter(|ty| matches!(ty, SqlType::Numeric { .. } | SqlType::Exact(_)));
+    values.into_iter().map(|value| read(value, ty)).collect()
 }
 
 fn is_untyped(expr: &Expr) -> bool {
@@ -77,15 +106,19 @@ fn type_of(group: &[&Expr], schema: &DFSchema) -> Option<SqlType> {
     }
     let known = group.iter().filter(|expr| !is_untyped(expr));
     let types = known.filter_map(|expr| SqlType::of_field(operand_field(expr, schema).ok()?.as_ref()));
-    types.max_by_key(rank).filter(|ty| rank(ty) > 0).map(roomy)
+    types.max_by_key(rank).filter(|ty| rank(ty) > 0)
 }
 
 /// Nothing for types whose literals the planner reads well by itself.
 fn rank(ty: &SqlType) -> u8 {
     match ty {
-        SqlType::Timestamptz => 3,
-        SqlType::Timestamp | SqlType::Timetz => 2,
-        SqlType::Date | SqlType::Time | SqlType::Interval | SqlType::Bool | SqlType::Uuid | SqlType::Jsonb | SqlType::Exact(_) => 1,
+        SqlType::Float8 => 7,
+        SqlType::Float4 => 6,
+        SqlType::Exact(_) => 5,
+        SqlType::Numeric { .. } => 4,
+        SqlType::Timestamptz | SqlType::Int8 => 3,
+        SqlType::Timestamp | SqlType::Timetz | SqlType::Int4 => 2,
+        SqlType::Date | SqlType::Time | SqlType::Interval | SqlType::Bool | SqlType::Uuid | SqlType::Jsonb | SqlType::Int2 => 1,
         SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Citext | SqlType::Hstore => 1,
         SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Money | SqlType::Tid | SqlType::Tsvector | SqlType::Tsquery => 1,
         SqlType::Array(_) | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_) => 1,
@@ -94,7 +127,24 @@ fn rank(ty: &SqlType) -> u8 {
     }
 }
 
+/// A CASE with the literals among its results in their type, which what reads it is planned by.
+pub(super) fn in_results(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let ty = groups(&expr).first().and_then(|results| type_of(results, schema));
+    let Expr::Case(mut case) = expr else { return Ok(expr) };
+    for result in case.when_then_expr.iter_mut().map(|(_, then)| then).chain(&mut case.else_expr) {
+        **result = read(std::mem::take(result.as_mut()), ty)?;
+    }
+    Ok(Expr::Case(case))
+}
+
+/// An expression with the literals that are its own operands in their types.
 fn typed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    if takes_untyped_item(&expr)
+        && let Expr::ScalarFunction(ScalarFunction { args, .. }) = &mut expr
+    {
+        *args = among_numerics(std::mem::take(args), schema)?;
+        return Ok(Transformed::yes(expr));
+    }
     if let ty @ Some(_) = sought(&expr)
         && let Expr::InSubquery(InSubquery { expr: value, .. }) | Expr::SetComparison(SetComparison { expr: value, .. }) = &mut expr
     {
@@ -130,10 +180,23 @@ fn typed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
 /// A literal without a type as a value of one; anything else as it is.
 fn read(expr: Expr, ty: Option<SqlType>) -> Result<Expr> {
     let (Some(ty), Expr::Literal(value @ ScalarValue::Utf8(Some(_)), None)) = (ty, &expr) else { return Ok(expr) };
+    if let (SqlType::Numeric { .. }, Some(number)) = (ty, as_written(value)) {
+        return Ok(lit(number));
+    }
+    let ty = roomy(ty);
     if is_of_session(value, ty) {
         return Ok(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(cast_udf()), vec![expr, lit(ty.name())])));
     }
     // Who chooses among them asks again what they are.
     let noted = (ty == SqlType::Citext || ty.is_bits()).then(|| FieldMetadata::from(&ty.field("", true)));
     Ok(Expr::Literal(cast_scalar(value, ty, &Home::unknown())?, noted))
+}
+
+/// A number as it would be without quotes, if 128 bits have room for it.
+fn as_written(text: &ScalarValue) -> Option<ScalarValue> {
+    let scale = written_scale(text.try_as_str()??)?;
+    let number = cast_scalar(text, SqlType::Numeric { precision: 38, scale }, &Home::unknown()).ok()?;
+    let ScalarValue::Decimal128(Some(value), ..) = number else { return None };
+    let digits = value.unsigned_abs().checked_ilog10().unwrap_or_default() as i8 + 1;
+    Some(ScalarValue::Decimal128(Some(value), digits.max(scale) as u8, scale))
 }

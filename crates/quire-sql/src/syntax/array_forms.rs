@@ -2,12 +2,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, Expr, Subscript, Value};
+use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, DataType, Expr, Subscript, Value};
 use quire_functions::functions::{ITEMS, SLICES, SUBSCRIPTS};
+use quire_types::SqlType;
 use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::syntax::ast::{call, number};
 use crate::syntax::function_forms;
+use crate::syntax::type_names::{second_digits, sql_type};
 
 /// The operator by which `operators` makes an array of what the call before it is given. The planner has forgotten the queries further out where it
 /// plans an array by itself, and finds none of their columns.
@@ -55,20 +57,26 @@ pub(crate) fn by_operator(tree: &mut impl VisitMut) {
 }
 
 /// `ARRAY[NULL, x::inet]`: NULL is of the type that another item is cast to, which the planner would not find out of all types. So is a constant in
-/// quotes if there is nothing but those and casts to that type.
+/// quotes if there is nothing but those and casts to that type, and that has no length or digits to cut it to.
 pub(crate) fn type_nulls(expr: &mut Expr) {
     let Expr::Array(array) = expr else { return };
     let is_null = |item: &Expr| matches!(item, Expr::Value(value) if value.value == Value::Null);
     let Some(cast) = array.elem.iter().find(|item| matches!(item, Expr::Cast { .. })).cloned() else { return };
     let Expr::Cast { data_type: wanted, .. } = &cast else { return };
     let is_of_type = |item: &Expr| matches!(item, Expr::Cast { data_type, .. } if data_type == wanted);
-    let is_one_type = array.elem.iter().all(|item| is_null(item) || is_quoted(item) || is_of_type(item));
+    let is_one_type = !is_limited(wanted) && array.elem.iter().all(|item| is_null(item) || is_quoted(item) || is_of_type(item));
     for item in array.elem.iter_mut().filter(|item| is_null(item) || is_one_type && is_quoted(item)) {
         let value = std::mem::replace(item, cast.clone());
         if let Expr::Cast { expr, .. } = item {
             **expr = value;
         }
     }
+}
+
+fn is_limited(data_type: &DataType) -> bool {
+    use SqlType::{Bit, Char, Exact, Numeric, Varbit, Varchar};
+    let has_limit = |ty| matches!(ty, Varchar(Some(_)) | Char(_) | Numeric { .. } | Exact(Some(_)) | Bit(Some(_)) | Varbit(Some(_)));
+    second_digits(data_type).is_some() || sql_type(data_type).is_ok_and(has_limit)
 }
 
 /// `a[i][j]` and `a[i:j]` with one subscript that is a call with all of them.

@@ -41,13 +41,14 @@ fn with_arguments(call: &Function, arguments: Vec<FunctionArg>) -> Expr {
     Expr::Function(call)
 }
 
-/// Whether it takes the other's type in PostgreSQL, too: NULL, a literal in quotes, or a whole number, of which any number type has each.
+/// Whether it takes the other's type in PostgreSQL, too: NULL, a literal in quotes that is no number, or a whole number, of which any number type has each.
 fn is_plain(default: &Expr) -> bool {
     match default {
         Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr: inner } => is_plain(inner),
         Expr::Value(value) => match &value.value {
             Value::Number(digits, _) => digits.parse::<i16>().is_ok(),
-            Value::Null | Value::SingleQuotedString(_) | Value::Boolean(_) => true,
+            Value::SingleQuotedString(text) => text.trim().parse::<f64>().is_err(),
+            Value::Null | Value::Boolean(_) => true,
             _ => false,
         },
         _ => false,

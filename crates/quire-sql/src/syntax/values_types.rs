@@ -31,7 +31,7 @@ enum Said {
 pub(crate) fn agree(values: &mut Values) {
     let columns = values.rows.iter().map(|row| row.len()).min().unwrap_or_default();
     for column in 0..columns {
-        if values.rows.iter().any(|row| is_exact(&row[column])) || have_other_digits(values, column) {
+        if values.rows.iter().any(|row| is_exact(&row[column])) || have_other_digits(values, column) || would_be_rounded(values, column) {
             let numbers = values.rows.iter_mut().map(|row| &mut row[column]).filter(|item| of_item(item).0 != Said::Null);
             for item in numbers {
                 let number = if is_quoted(item) { cast_to(item.clone(), SqlType::NUMERIC) } else { item.clone() };
@@ -119,6 +119,13 @@ fn have_other_digits(values: &Values, column: usize) -> bool {
     let Some(digits) = values.rows.iter().map(|row| of_item(&row[column])).collect::<Option<Vec<_>>>() else { return false };
     let mut known = digits.into_iter().flatten();
     has_casts || known.next().is_some_and(|first| known.any(|other| other != first))
+}
+
+/// Whether literals in quotes stand beside nothing but numerics with digits and NULLs: the planner would give them those digits.
+fn would_be_rounded(values: &Values, column: usize) -> bool {
+    let items = || values.rows.iter().map(|row| of_item(&row[column]).0).filter(|said| *said != Said::Null);
+    let has_digits = |said: Said| matches!(said, Said::Noted(SqlType::Numeric { .. } | SqlType::Exact(_)));
+    items().any(has_digits) && items().any(|said| said == Said::Quoted) && items().all(|said| has_digits(said) || said == Said::Quoted)
 }
 
 /// The type of a column in which other numbers stand beside floats: `(0.1::real), (0.2)`. The planner would make numerics of them.
