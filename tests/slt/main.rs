@@ -147,6 +147,7 @@ files! {
     select_float_keys,
     select_for_each_row,
     select_forms,
+    select_held_back,
     select_in_and_exists,
     select_joins,
     select_keys_and_conditions,

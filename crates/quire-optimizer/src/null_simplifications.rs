@@ -18,6 +18,8 @@ use datafusion::optimizer::simplify_expressions::{ExprSimplifier, SimplifyContex
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::held_back::{choices_kept, joined};
+
 /// Of more values comparisons would take long.
 const COMPARED_MAX: usize = 100;
 
@@ -35,6 +37,12 @@ impl OptimizerRule for WithUnknown {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        choices_kept(plan)?.transform_data(|plan| self.simplified(plan, config))
+    }
+}
+
+impl WithUnknown {
+    fn simplified(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let mut is_misread = false;
         plan.apply_own_expressions(|expr| {
             is_misread |= would_be_misread(expr);
@@ -182,21 +190,6 @@ fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 
 fn unknown() -> Expr {
     Expr::Literal(ScalarValue::Boolean(None), None)
-}
-
-/// As low as it can be: what asks each level about all below it takes the square of the depth.
-fn joined(mut parts: Vec<Expr>, op: Operator) -> Expr {
-    let linked = |left: Expr, right: Expr| Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right)));
-    while parts.len() > 1 {
-        let mut pairs = parts.into_iter();
-        parts = std::iter::from_fn(|| pairs.next().map(|left| (left, pairs.next())))
-            .map(|(left, right)| match right {
-                Some(right) => linked(left, right),
-                None => left,
-            })
-            .collect();
-    }
-    parts.pop().unwrap_or_else(|| lit(op == Operator::And))
 }
 
 /// What `NOT expr` is, with NOT further down where that says the same.

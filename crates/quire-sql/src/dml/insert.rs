@@ -25,11 +25,11 @@ use crate::names::resolver::Resolver;
 use crate::names::updatable_views::ChangedRelation;
 use crate::planner::domain_checks::DomainChecks;
 use crate::planner::query::{self, Query};
-use crate::planner::row_expressions::resolved;
+use crate::planner::row_expressions;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::has_subquery;
 use crate::syntax::inserted_values::{of_one_type, rows_as_selects, values_of_column};
-use crate::syntax::{overriding, planner_form};
+use crate::syntax::overriding;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -387,8 +387,7 @@ impl StatementContext {
         let schema = DFSchema::try_from(table.arrow_schema().as_ref().clone()).map_err(datafusion_error)?;
         for constraint in &table.constraints {
             if let ConstraintKind::Check(sql) = &constraint.kind {
-                let logical = resolved(&state, planner_form::prepare_sql_expression(sql)?, &schema)?;
-                let expr = state.create_physical_expr(logical, &schema).map_err(datafusion_error)?;
+                let expr = row_expressions::check(&state, sql, &schema)?;
                 let ty = expr.data_type(schema.as_arrow()).map_err(datafusion_error)?;
                 if ty != arrow::datatypes::DataType::Boolean {
                     return Err(SqlError::new("42804", "argument of CHECK must be type boolean"));

@@ -25,8 +25,7 @@ use quire_walk::PlanWalk;
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::row_expressions::resolved;
-use crate::syntax::planner_form;
+use crate::planner::row_expressions;
 
 /// By what a CHECK names the value.
 const VALUE: &str = "value";
@@ -63,8 +62,7 @@ impl DomainChecks {
                 rules.push(Rule { domain: ty.lasting_name(), check: None });
             }
             for (name, sql) in &domain.checks {
-                let logical = resolved(state, planner_form::prepare_sql_expression(sql)?, &columns)?;
-                let expr = state.create_physical_expr(logical, &columns).map_err(datafusion_error)?;
+                let expr = row_expressions::check(state, sql, &columns)?;
                 if expr.data_type(&schema).map_err(datafusion_error)? != DataType::Boolean {
                     return Err(SqlError::new("42804", "argument of CHECK must be type boolean"));
                 }

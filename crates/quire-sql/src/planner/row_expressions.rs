@@ -10,6 +10,7 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::sql::sqlparser::ast::{Expr, ExprWithAlias};
+use quire_optimizer::{value_in_turn, with_choices_kept};
 use quire_types::TableDef;
 
 use crate::SqlError;
@@ -18,6 +19,7 @@ use crate::planner::{
     constant_types, dates_and_times, enum_order, equal_floats, interval_keys, time_zone_casts, type_coercion, untyped_literals,
 };
 use crate::syntax::normalize::rewrite;
+use crate::syntax::planner_form;
 
 /// An expression in the planner's form ([`crate::syntax::planner_form`]) as DataFusion has it, over some columns.
 pub(crate) fn logical(state: &SessionState, expr: Expr, schema: &DFSchema) -> Result<LogicalExpr, SqlError> {
@@ -37,6 +39,12 @@ pub(crate) fn resolved(state: &SessionState, expr: Expr, schema: &DFSchema) -> R
         .map_err(datafusion_error)
 }
 
+/// The condition of a CHECK, from its stored text, ready to evaluate.
+pub(crate) fn check(state: &SessionState, sql: &str, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
+    let logical = resolved(state, planner_form::prepare_sql_expression(sql)?, schema)?;
+    value_in_turn(logical).and_then(|logical| state.create_physical_expr(logical, schema)).map_err(datafusion_error)
+}
+
 /// An expression over some columns, ready to evaluate.
 pub(crate) fn physical(state: &SessionState, mut expr: Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
     rewrite(&mut expr, true)?;
@@ -48,8 +56,8 @@ pub(crate) fn physical(state: &SessionState, mut expr: Expr, schema: &DFSchema) 
         .with_query_execution_start_time(state.execution_props().query_execution_start_time)
         .build();
     let simplifier = ExprSimplifier::new(simplify);
-    let logical = simplifier.simplify(logical).map_err(datafusion_error)?;
-    let logical = simplifier.coerce(logical, schema).map_err(datafusion_error)?;
+    let logical = with_choices_kept(logical, schema).and_then(|logical| simplifier.simplify(logical.data)).map_err(datafusion_error)?;
+    let logical = simplifier.coerce(logical, schema).and_then(value_in_turn).map_err(datafusion_error)?;
     // Functions ask the session's settings and types.
     let mut properties = state.execution_props().clone();
     properties.config_options = Some(state.config_options().clone());

@@ -148,11 +148,11 @@ pub(crate) fn name_apart(body: &mut SetExpr) {
     }
 }
 
-/// Names what the right side of a set operation computes beside its columns: the planner would give it the name that the left side has in its
-/// place, which may be that of one of them.
+/// Names what the right side of a set operation computes: the planner would give it the name that the left side has in its place, which
+/// may be that of another of its columns.
 pub(crate) fn name_computed(body: &mut SetExpr) {
     let is_plain = |item: &SelectItem| !matches!(item, SelectItem::UnnamedExpr(expr) if !is_column(expr));
-    let Some(select) = leading_select(body).filter(|select| select.projection.iter().any(is_plain)) else { return };
+    let Some(select) = leading_select(body) else { return };
     for (i, item) in select.projection.iter_mut().enumerate().filter(|(_, item)| !is_plain(item)) {
         if let SelectItem::UnnamedExpr(expr) = item {
             *item = SelectItem::ExprWithAlias { alias: marked(&column_name(expr), i), expr: expr.clone() };

@@ -1,0 +1,196 @@
+//! `x = 0 OR 4 / x > 1`: what AND, OR and CASE hold back is not computed, and its error not met.
+//!
+//! DataFusion 55.2 computes both operands of AND and OR for all rows of a batch, and makes these of a CASE of truths (`SimplifyExpressions`).
+//! That is the quickest, and stays so where nothing can fail. Otherwise such a CASE is kept, and AND and OR become one when a plan is finished.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, lit};
+use quire_walk::{PlanWalk, Walk};
+
+use crate::contains::{contains_node, has_expression};
+use crate::volatile_expressions::{USER_FUNCTION, varies};
+
+/// Functions that refuse values which people test for first: by their last argument, and by any.
+const BY_LAST: &str = "quire_divide quire_exact_divide quire_exact_modulo quire_interval_divide quire_money_divide mod div substr substring \
+    split_part";
+const BY_ANY: &str = "quire_domain ln log log10 sqrt power pow asin acos chr decode make_date make_time make_timestamp make_timestamptz \
+    to_date to_timestamp to_number json_array_length jsonb_array_length";
+const CAST: &str = "quire_cast";
+
+/// Where a value is asked for, operands are written twice. That is done to so many levels, one within the other.
+const DOUBLED_MAX: usize = 4;
+
+fn may_fail(expr: &Expr) -> bool {
+    let is_open = |operand: &Expr| !matches!(operand, Expr::Literal(..));
+    let fails = |expr: &Expr| match expr {
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => is_open(right),
+        Expr::ScalarFunction(ScalarFunction { func, args }) => {
+            let is_among = |names: &str| names.split(' ').any(|name| name == func.name());
+            match args.as_slice() {
+                [value, Expr::Literal(to, _)] if func.name() == CAST => is_open(value) && to.try_as_str().flatten() != Some("text"),
+                [.., last] if is_among(BY_LAST) => is_open(last),
+                _ => func.name().starts_with(USER_FUNCTION) || is_among(BY_ANY) && args.iter().any(is_open),
+            }
+        }
+        _ => false,
+    };
+    expr.exists(|expr| Ok(fails(expr))).unwrap_or(true)
+}
+
+/// Whether a CASE has something that may fail behind its first condition.
+fn is_choice(expr: &Expr) -> bool {
+    let Expr::Case(Case { expr: None, when_then_expr, else_expr }) = expr else { return false };
+    when_then_expr.iter().flat_map(|(when, then)| [when, then]).skip(1).chain(else_expr).any(|part| may_fail(part))
+}
+
+/// An expression in which such a CASE of truths is `CASE true WHEN …`, which the simplifier leaves as it is.
+pub fn with_choices_kept(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.transform_up(|expr| {
+        let is_one = is_choice(&expr) && expr.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
+        Ok(match expr {
+            Expr::Case(case) if is_one => Transformed::yes(Expr::Case(Case { expr: Some(Box::new(lit(true))), ..case })),
+            other => Transformed::no(other),
+        })
+    })
+}
+
+/// Likewise the expressions of a node.
+pub(crate) fn choices_kept(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if !has_expression(&node, is_choice)? {
+        return Ok(Transformed::no(node));
+    }
+    let schema = merge_schema(&node.inputs());
+    with_names(node, |expr| with_choices_kept(expr, &schema))
+}
+
+fn with_names(node: LogicalPlan, change: impl Fn(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<LogicalPlan>> {
+    let names = NamePreserver::new(&node);
+    let named = |expr: Expr| {
+        let name = names.save(&expr);
+        let changed = change(expr)?;
+        Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })
+    };
+    // Each key of grouping sets is a column.
+    node.map_own_expressions(|expr| if let Expr::GroupingSet(_) = expr { expr.map_children(named) } else { named(expr) })
+}
+
+/// An optimized plan whose AND and OR compute what may fail only for the rows that are undecided.
+pub fn in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let has_one = |node: &LogicalPlan| {
+        let mut is_found = false;
+        node.apply_own_expressions(|expr| {
+            is_found = has_chain(expr)?;
+            Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        })?;
+        Ok(is_found)
+    };
+    if !contains_node(&plan, has_one)? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_throughout(|node| match node {
+        _ if !has_one(&node)? => Ok(Transformed::no(node)),
+        LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) => node.map_own_expressions(|expr| condition(expr, 0).map(Transformed::yes)),
+        LogicalPlan::Join(mut join) => {
+            join.filter = join.filter.map(|filter| condition(filter, 0)).transpose()?;
+            Ok(Transformed::yes(LogicalPlan::Join(join)))
+        }
+        other => with_names(other, |expr| value_in_turn(expr).map(Transformed::yes)),
+    })?;
+    Ok(changed.data)
+}
+
+/// Likewise an expression by itself.
+pub fn value_in_turn(expr: Expr) -> Result<Expr> {
+    if has_chain(&expr)? { value(expr, 0) } else { Ok(expr) }
+}
+
+fn chain_of(expr: &Expr) -> Option<Operator> {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) => Some(*op),
+        _ => None,
+    }
+}
+
+/// Whether there is an AND or OR with something in it that may fail.
+fn has_chain(expr: &Expr) -> Result<bool> {
+    let mut is_found = false;
+    expr.apply(|expr| {
+        let is_chain = chain_of(expr).is_some();
+        is_found |= is_chain && may_fail(expr);
+        Ok(if is_chain { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(is_found)
+}
+
+/// The operands of a chain of AND or OR, changed, in runs that are computed together: each that may fail begins one.
+fn runs(chain: Expr, op: Operator, change: impl Fn(Expr) -> Result<Expr>) -> Result<Vec<Expr>> {
+    let mut runs: Vec<Vec<Expr>> = vec![];
+    let mut open = vec![chain];
+    while let Some(part) = open.pop() {
+        match (part, runs.last_mut()) {
+            (Expr::BinaryExpr(link), _) if link.op == op => open.extend([*link.right, *link.left]),
+            (part, Some(run)) if !may_fail(&part) => run.push(part),
+            (part, _) => runs.push(vec![change(part)?]),
+        }
+    }
+    Ok(runs.into_iter().map(|run| joined(run, op)).collect())
+}
+
+fn chosen(conditions: impl Iterator<Item = Expr>, result: bool, otherwise: Expr) -> Expr {
+    let branches: Vec<_> = conditions.map(|condition| (Box::new(condition), Box::new(lit(result)))).collect();
+    if branches.is_empty() { otherwise } else { Expr::Case(Case::new(None, branches, Some(Box::new(otherwise)))) }
+}
+
+/// Of what is only asked whether it is true.
+fn condition(expr: Expr, doubled: usize) -> Result<Expr> {
+    let Some(op) = chain_of(&expr).filter(|_| may_fail(&expr)) else { return value(expr, doubled) };
+    let mut runs = runs(expr, op, |part| condition(part, doubled))?;
+    let last = runs.pop().unwrap_or_else(|| lit(op == Operator::And));
+    Ok(match op {
+        Operator::Or => chosen(runs.into_iter(), true, last),
+        _ => chosen(runs.into_iter().map(Expr::is_not_true), false, last),
+    })
+}
+
+/// Of what may also be NULL: where no run before the last decides, all are computed.
+fn value(expr: Expr, doubled: usize) -> Result<Expr> {
+    let changed = expr.transform_down(|expr| {
+        let whole = match (chain_of(&expr), expr) {
+            (Some(op), chain) if doubled < DOUBLED_MAX && may_fail(&chain) => {
+                let runs = runs(chain, op, |part| value(part, doubled + 1))?;
+                let before = runs[..runs.len() - 1].iter().take_while(|run| !run.is_volatile() && !varies(run)).cloned();
+                let before: Vec<Expr> = before.map(|run| if op == Operator::Or { run } else { run.is_false() }).collect();
+                chosen(before.into_iter(), op == Operator::Or, joined(runs, op))
+            }
+            (Some(_), chain) => chain,
+            (None, Expr::Case(Case { expr: None, when_then_expr, else_expr })) => {
+                let boxed = |expr: Box<Expr>| value(*expr, doubled).map(Box::new);
+                let branches = when_then_expr.into_iter().map(|(when, then)| Ok((Box::new(condition(*when, doubled)?), boxed(then)?)));
+                Expr::Case(Case::new(None, branches.collect::<Result<_>>()?, else_expr.map(boxed).transpose()?))
+            }
+            (None, other) => return Ok(Transformed::no(other)),
+        };
+        Ok(Transformed::new(whole, true, TreeNodeRecursion::Jump))
+    })?;
+    Ok(changed.data)
+}
+
+/// A chain of AND or OR, as low as it can be: what asks each level about all below it takes the square of the depth.
+pub(crate) fn joined(mut parts: Vec<Expr>, op: Operator) -> Expr {
+    let linked = |left: Expr, right: Expr| Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right)));
+    while parts.len() > 1 {
+        let mut pairs = parts.into_iter();
+        parts = std::iter::from_fn(|| pairs.next().map(|left| (left, pairs.next())))
+            .map(|(left, right)| match right {
+                Some(right) => linked(left, right),
+                None => left,
+            })
+            .collect();
+    }
+    parts.pop().unwrap_or_else(|| lit(op == Operator::And))
+}
