@@ -14,7 +14,6 @@ use tokio::sync::{Notify, oneshot};
 use tonic::Status;
 
 use crate::client::{Inner, StorageClient};
-use crate::commit_pace::Pace;
 use crate::error::ClientError;
 use crate::leader::{Failed, FailedKind};
 use crate::node::{MESSAGE_BYTES_MAX, Node};
@@ -29,12 +28,16 @@ const LARGE_BYTES: usize = 1 << 20;
 const SHARED_MAX: usize = 256;
 /// Shared requests under way. While one is, commits gather for the next: the fewer requests, the more share a flush and a round trip.
 const REQUESTS_MAX: usize = 1;
+/// A request that carried fewer is no sign of many clients: the next one does not wait (`commit_siblings` of Postgres).
+const SIBLINGS_MIN: usize = 4;
+/// Nor does it wait longer for as many as the last one carried (`commit_delay`).
+const DELAY_MAX: Duration = Duration::from_millis(2);
 
 /// Commits that wait to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     queue: Mutex<Queue>,
-    /// Said when as many wait as the next request waits for.
+    /// Said when as many wait as the last request carried.
     gathered: Notify,
 }
 
@@ -42,7 +45,17 @@ pub(crate) struct Commits {
 struct Queue {
     waiting: Vec<Waiting>,
     requests: usize,
-    pace: Pace,
+    /// Commits that the last request carried, and how long its answer took.
+    last: (usize, Duration),
+}
+
+impl Queue {
+    /// How long the next request waits for more commits. What a request costs, in storage nodes' time more than in its own, hardly
+    /// depends on how many it carries; so where many clients commit, it waits for as many as came last time, as long as that took.
+    fn delay(&self) -> Duration {
+        let (siblings, took) = self.last;
+        if siblings < SIBLINGS_MIN || self.waiting.len() >= siblings { Duration::ZERO } else { took.min(DELAY_MAX) }
+    }
 }
 
 #[derive(Debug)]
@@ -103,7 +116,7 @@ impl StorageClient {
 fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: Waiting) {
     let mut queue = inner.commits.queue.lock();
     queue.waiting.push(waiting);
-    if queue.pace.waits_for(queue.waiting.len()) {
+    if queue.waiting.len() == queue.last.0 {
         inner.commits.gathered.notify_waiters();
     }
     if queue.requests < REQUESTS_MAX {
@@ -148,24 +161,17 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
         let (count, began) = (waiting.len(), clock::now());
         metrics::histogram!("quire_client_commits_per_request").record(count as f64);
         Box::pin(send_together(&inner, &log_id, waiting)).await;
-        let mut queue = inner.commits.queue.lock();
-        queue.pace = queue.pace.after(count, clock::since(began), queue.waiting.len());
+        inner.commits.queue.lock().last = (count, began.elapsed());
     }
 }
 
 /// Lets commits come that are about to.
 async fn gather(commits: &Commits) {
-    let began = clock::now();
-    loop {
-        let gathered = commits.gathered.notified();
-        let delay = {
-            let queue = commits.queue.lock();
-            queue.pace.delay(queue.waiting.len()).saturating_sub(clock::since(began))
-        };
+    let gathered = commits.gathered.notified();
+    let delay = commits.queue.lock().delay();
+    if !delay.is_zero() {
         // late or gathered, what is there is sent
-        if delay.is_zero() || clock::timeout(delay, gathered).await.is_err() {
-            return;
-        }
+        let _either = clock::timeout(delay, gathered).await;
     }
 }
 
@@ -298,4 +304,23 @@ async fn send(node: &Node, request: v1::CommitRequest) -> Result<Vec<Answer>, St
     };
     let answers = outcomes.into_iter().zip(waits).map(answer).collect::<Result<_, _>>();
     answers.map_err(|e| Status::data_loss(format!("malformed outcome: {e}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_waits_for_as_many_as_the_last_one_carried() {
+        let ms = Duration::from_millis;
+        let queue = |last, waiting: usize| {
+            let one = || Waiting { commit: v1::Commit::default(), txn_id: TxnId(0), has_waited: false, answer: oneshot::channel().0 };
+            Queue { last, waiting: std::iter::repeat_with(one).take(waiting).collect(), requests: 0 }
+        };
+        assert_eq!(Queue::default().delay(), ms(0));
+        assert_eq!(queue((SIBLINGS_MIN - 1, ms(1)), 1).delay(), ms(0), "few clients");
+        assert_eq!(queue((20, ms(1)), 5).delay(), ms(1));
+        assert_eq!(queue((20, ms(100)), 5).delay(), DELAY_MAX, "a slow answer");
+        assert_eq!(queue((20, ms(1)), 20).delay(), ms(0), "they are here");
+    }
 }

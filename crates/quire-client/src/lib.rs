@@ -40,7 +40,6 @@ mod earlier_points;
 pub use earlier_points::PastPoint;
 
 mod commit;
-mod commit_pace;
 
 mod locks;
 pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LocksLost, SessionLocks};
