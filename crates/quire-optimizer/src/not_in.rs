@@ -2,6 +2,7 @@
 //!
 //! NOT IN becomes an anti join that knows of NULLs, and an ordinary one where there are none. Whether there are, DataFusion 55.2
 //! (`DecorrelatePredicateSubquery`) asks the columns of the condition. So an expression that may make NULL of others is a column here.
+//! So is one that has been simplified to a constant (`coalesce(5, id)`): its join would have no key, and only keys are asked for NULL.
 
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ impl OptimizerRule for SoughtColumns {
 }
 
 fn seeks_null(filter: &Filter) -> bool {
-    split_conjunction(&filter.predicate).into_iter().any(|part| makes_null(part, filter.input.schema()))
+    split_conjunction(&filter.predicate).into_iter().any(|part| needs_column(part, filter.input.schema()))
 }
 
 /// `x NOT IN (SELECT …)`, however it is written.
@@ -54,10 +55,13 @@ fn not_in(part: &Expr) -> Option<&InSubquery> {
     }
 }
 
-fn makes_null(part: &Expr, schema: &DFSchema) -> bool {
-    let Some(InSubquery { expr, .. }) = not_in(part) else { return false };
-    let has_null = |column: &Column| schema.nullable(column).unwrap_or(true);
-    expr.nullable(schema).unwrap_or(true) && !expr.column_refs().is_empty() && !expr.column_refs().into_iter().any(has_null)
+fn needs_column(part: &Expr, schema: &DFSchema) -> bool {
+    let Some(InSubquery { expr, subquery, .. }) = not_in(part) else { return false };
+    let (columns, may_be_null) = (expr.column_refs(), expr.nullable(schema).unwrap_or(true));
+    if columns.is_empty() {
+        return !expr.contains_outer() && (may_be_null || subquery.subquery.schema().fields().iter().any(|field| field.is_nullable()));
+    }
+    may_be_null && !columns.into_iter().any(|column| schema.nullable(column).unwrap_or(true))
 }
 
 /// The filter over columns for what is sought.
@@ -66,7 +70,7 @@ fn with_columns(filter: Filter) -> Result<LogicalPlan> {
     let columns: Vec<Expr> = schema.columns().into_iter().map(Expr::Column).collect();
     let mut sought: Vec<Expr> = vec![];
     let parts = split_conjunction_owned(filter.predicate).into_iter().map(|part| match not_in(&part) {
-        Some(within) if makes_null(&part, &schema) => {
+        Some(within) if needs_column(&part, &schema) => {
             let name = format!("{SOUGHT}{}", sought.len());
             sought.push(within.expr.as_ref().clone().alias(name.as_str()));
             let expr = Box::new(Expr::Column(Column::new_unqualified(name)));

@@ -11,7 +11,9 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::{SqlType, is_range};
 
-use super::arrays::{Made, gathered, item_of, list_and_value, list_as, list_then_item, lists_alike, meet, result_item, values_as, whole};
+use super::arrays::{
+    Made, gathered, item_of, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
+};
 use super::canonical::{as_compared, canonical_array};
 use super::column_builders::{bools, int4s};
 use super::constant_sets::with_constant;
@@ -30,7 +32,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         Function::udf("array_position", vec![form(&[Kind::Array, Any], int4, position), form(&[Kind::Array, Any, Int4], int4, position)]),
         Function::udf("array_positions", vec![form(&[Kind::Array, Any], Gives::List(Int4), positions)]),
         Function::udf("array_remove", vec![form(&[Kind::Array, Any], Gives::By(list_then_item), remove)]),
-        Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], Gives::By(list_then_item), replace)]),
+        Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], Gives::By(list_then_items), replace)]),
     ]
 }
 
@@ -47,8 +49,16 @@ pub(super) fn operators() -> Vec<ScalarUDF> {
 
 /// Which items of a row's list are the row's value, NULL being equal to NULL.
 fn matches(list: &ListArray, value: &ArrayRef, row: usize) -> Result<BooleanArray> {
-    let one = as_compared(&value.slice(row, 1))?;
-    Ok(not_distinct(&as_compared(&list.value(row))?, &arrow::array::Scalar::new(one))?)
+    same_as(&as_compared(&list.value(row))?, as_compared(&value.slice(row, 1))?)
+}
+
+/// Which items are one value. Arrow's kernel takes no rows as values.
+fn same_as(items: &ArrayRef, one: ArrayRef) -> Result<BooleanArray> {
+    if !items.data_type().is_nested() {
+        return Ok(not_distinct(items, &arrow::array::Scalar::new(one))?);
+    }
+    let compare = make_comparator(items, &one, SortOptions::default())?;
+    Ok((0..items.len()).map(|at| Some(compare(at, 0).is_eq())).collect())
 }
 
 /// 0A000 for an array of several dimensions; else the number of its first item.
@@ -143,8 +153,8 @@ fn remove(call: &Call) -> Result<ArrayRef> {
 }
 
 fn replace(call: &Call) -> Result<ArrayRef> {
-    let (arrays, old) = list_and_value(call, 1)?;
     let item = result_item(call);
+    let (arrays, old) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.home)?);
     let new = values_as(&call.arrays[2], &item, call.home)?;
     let row = |row: usize| -> Result<Made> {
         let Some((shape, values)) = whole(&arrays, row) else { return Ok(None) };
@@ -170,10 +180,7 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
         let (items, wanted) = (as_compared(&one.value(row))?, as_compared(&other.value(row))?);
         let mut answer = !any;
         for i in 0..wanted.len() {
-            let found = wanted.is_valid(i) && {
-                let equal = not_distinct(&items, &arrow::array::Scalar::new(wanted.slice(i, 1)))?;
-                equal.true_count() > 0
-            };
+            let found = wanted.is_valid(i) && same_as(&items, wanted.slice(i, 1))?.true_count() > 0;
             if found == any {
                 answer = any;
                 break;

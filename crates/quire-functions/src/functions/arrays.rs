@@ -70,6 +70,13 @@ pub(super) fn list_then_item(args: &ReturnFieldArgs) -> Result<Field> {
     met(args, 0, 1)
 }
 
+/// Of an array and two values.
+pub(super) fn list_then_items(args: &ReturnFieldArgs) -> Result<Field> {
+    let first = met(args, 0, 1)?;
+    let item = item_of(first.data_type()).and_then(|item| meet(item, args.arg_fields[2].data_type()));
+    plain(list_of(item.ok_or_else(|| no_function_of("array function", args.arg_fields))?))
+}
+
 pub(super) fn item_then_list(args: &ReturnFieldArgs) -> Result<Field> {
     met(args, 1, 0)
 }

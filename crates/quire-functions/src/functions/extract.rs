@@ -29,6 +29,11 @@ const INTERVAL: &str = "interval";
 /// The forms of `extract` and `date_part`, which differ in what they give.
 macro_rules! part_forms {
     ($gives:expr, $leave:ident) => {
+        part_forms!($gives, $leave, |call| {
+            $leave(call, &mut each2(units(call.text(0), INTERVAL), call.interval(1), |unit, span| of_interval(unit?, span)))
+        })
+    };
+    ($gives:expr, $leave:ident, $of_interval:expr) => {
         vec![
             form(&[Kind::Text, Kind::Date], $gives, |call| {
                 let days = call.date(1);
@@ -47,9 +52,7 @@ macro_rules! part_forms {
             form(&[Kind::Text, Kind::Timetz], $gives, |call| {
                 $leave(call, &mut each2(units(call.text(0), TIMETZ), zoned(call, 1), |unit, at| of_zoned_time(unit?, at)))
             }),
-            form(&[Kind::Text, Kind::Interval], $gives, |call| {
-                $leave(call, &mut each2(units(call.text(0), INTERVAL), call.interval(1), |unit, span| of_interval(unit?, span)))
-            }),
+            form(&[Kind::Text, Kind::Interval], $gives, $of_interval),
         ]
     };
 }
@@ -57,7 +60,7 @@ macro_rules! part_forms {
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf("extract", part_forms!(Gives::By(numeric_part), numeric)),
-        Function::udf("date_part", part_forms!(Gives::Is(Kind::Float8), float)),
+        Function::udf("date_part", part_forms!(Gives::Is(Kind::Float8), float, float_of_interval)),
         Function::udf(
             "date_trunc",
             vec![
@@ -137,6 +140,18 @@ fn comparable(call: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result
 fn float(_: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result<ArrayRef> {
     let shown = |part: i128| if part.abs() == INFINITE { f64::INFINITY.copysign(part as f64) } else { part as f64 / 1e6 };
     float8s(parts.map(|row| row.map(|part| part.map(shown))))
+}
+
+/// The seconds of a whole span are added up in double precision, as PostgreSQL does: the last digit shows it.
+fn float_of_interval(call: &Call) -> Result<ArrayRef> {
+    let part = |named: Named, span: IntervalMonthDayNano| match named.unit {
+        Unit::Epoch => {
+            let days = [f64::from(span.months / 12) * 365.25, f64::from(span.months % 12) * 30.0, f64::from(span.days)];
+            Ok(Some(days.iter().fold((span.nanoseconds / 1000) as f64 / 1e6, |seconds, days| seconds + days * 86_400.0)))
+        }
+        _ => Ok(of_interval(named, span)?.map(|part| part as f64 / 1e6)),
+    };
+    float8s(each2(units(call.text(0), INTERVAL), call.interval(1), |unit, span| part(unit?, span)))
 }
 
 fn exact(call: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result<ArrayRef> {

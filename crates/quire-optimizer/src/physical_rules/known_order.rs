@@ -1,6 +1,6 @@
 //! Hides what DataFusion takes for known of the order of an operator's rows, and is not so.
 //!
-//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Six times they are wrong:
+//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Seven times they are wrong:
 //!
 //! - A column that is constant in an input of an outer join counts as constant in what the join gives, where it may also be NULL.
 //! - Of a window whose frame has a moving start (`count(*) OVER (ROWS 2 PRECEDING)`), rows count as sorted by the aggregate.
@@ -12,8 +12,10 @@
 //!   also where these are estimates; and for a kept plan there may be others the next time, as there may be another condition.
 //! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are. Each set has NULL for what it
 //!   lacks.
+//! - Behind a sort with a limit, rows count as sorted by what is computed of its keys (`j <= 1`), until later rules have moved the limit. A window
+//!   whose partitions go by that then fails as it starts.
 //!
-//! Such an input of a join, union or grouping, such a window and such a filter get an operator above them of which less is known. It stays in the
+//! Such an input of a join, union, grouping or window, such a window and such a filter get an operator above them of which less is known. It stays in the
 //! plan, since other operators decide by what they know of their input whenever they are made anew.
 
 use std::fmt;
@@ -34,6 +36,8 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::filter_pushdown::{FilterDescription, FilterPushdownPhase};
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowExpr};
 use datafusion::physical_plan::{
@@ -127,7 +131,7 @@ fn known_of(input: &Arc<dyn ExecutionPlan>, hidden: Option<Hidden>) -> Option<Hi
     hidden.filter(|hidden| hidden.is_known(input.equivalence_properties()))
 }
 
-/// For each input of a union, a join or grouping sets: what is not to be known of it. Nothing of another node. An outer join may give NULLs
+/// For each input of a union, a join, a window or grouping sets: what is not to be known of it. Nothing of another node. An outer join may give NULLs
 /// instead of an input's rows.
 fn to_hide(node: &Arc<dyn ExecutionPlan>, needs_order: bool) -> Vec<Option<Hidden>> {
     let join_type = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
@@ -140,6 +144,9 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, needs_order: bool) -> Vec<Option<Hidde
         return vec![Some(Hidden::Equalities); union.inputs().len()];
     } else if let Some(groups) = node.downcast_ref::<AggregateExec>() {
         return vec![groups.group_expr().has_grouping_set().then_some(Hidden::All)];
+    } else if let Some((functions, input)) = window_of(node) {
+        let has_partitions = functions.iter().any(|function| !function.partition_by().is_empty());
+        return vec![(has_partitions && is_limited(input)).then_some(Hidden::All)];
     } else {
         return vec![];
     };
@@ -153,15 +160,23 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, needs_order: bool) -> Vec<Option<Hidde
     }
 }
 
+type Functions = [Arc<dyn WindowExpr>];
+
+/// A window's functions and its input.
+fn window_of(node: &Arc<dyn ExecutionPlan>) -> Option<(&Functions, &Arc<dyn ExecutionPlan>)> {
+    let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(|window| (window.window_expr(), window.input()));
+    bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(|window| (window.window_expr(), window.input())))
+}
+
+/// Whether its rows are those of a limit, or some of them.
+fn is_limited(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let passes = plan.is::<FilterExec>() || plan.is::<ProjectionExec>();
+    plan.is::<GlobalLimitExec>() || plan.fetch().is_some() || passes && plan.children().into_iter().any(is_limited)
+}
+
 /// Of a window with an aggregate over a moving frame that might count as sorted: how many columns come from its input.
 fn sliding(node: &Arc<dyn ExecutionPlan>) -> Option<usize> {
-    let (functions, input) = if let Some(window) = node.downcast_ref::<BoundedWindowAggExec>() {
-        (window.window_expr(), window.input())
-    } else if let Some(window) = node.downcast_ref::<WindowAggExec>() {
-        (window.window_expr(), window.input())
-    } else {
-        return None;
-    };
+    let (functions, input) = window_of(node)?;
     functions.iter().any(is_sliding).then(|| input.schema().fields().len())
 }
 

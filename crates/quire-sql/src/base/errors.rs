@@ -274,7 +274,6 @@ const RUNNING: &[(&str, &str, &str)] = &[
     ("negative substring length", "22011", "negative substring length not allowed"),
     ("field position must not be zero", "22023", "field position must not be zero"),
     ("like pattern: compiled regex exceeds", "54001", "LIKE pattern is too complex"),
-    ("expected a signed integer literal", "0A000", "an argument that differs from row to row is not supported in this window function"),
     ("regex parse error", "2201B", ""),
     ("square root of a negative", "2201F", "cannot take square root of a negative number"),
     ("was not provided a value for execution", "42P02", ""),

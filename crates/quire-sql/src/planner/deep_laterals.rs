@@ -1,6 +1,6 @@
 //! `FROM t, LATERAL (SELECT (SELECT … WHERE u.x = t.x))`: the planner looks for columns of the left side in the lateral query, but not in its
 //! subqueries: it has no join for them, or takes it for an ordinary relation. Such a one runs for each row. So does one that it would refuse:
-//! with a window that reads the left side, or in a LEFT JOIN whose condition has a subquery that reads the rows.
+//! with a window or a limit that reads the left side, or in a LEFT JOIN whose condition has a subquery that reads the rows.
 
 use std::sync::Arc;
 
@@ -45,8 +45,9 @@ fn read_of_left(join: &Join) -> Result<Vec<Expr>> {
     let is_deep = join.right.exists(|node| {
         let is_lateral =
             matches!(node, LogicalPlan::Join(within) if lateral_subquery(within).is_some_and(|(lateral, _)| reads_left(lateral)));
-        let is_window = matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(Expr::contains_outer));
-        Ok(is_lateral || is_window || node.expressions().iter().any(|expr| expr_has_subquery(expr, &reads_left)))
+        let is_refused =
+            matches!(node, LogicalPlan::Window(_) | LogicalPlan::Limit(_)) && node.expressions().iter().any(Expr::contains_outer);
+        Ok(is_lateral || is_refused || node.expressions().iter().any(|expr| expr_has_subquery(expr, &reads_left)))
     })?;
     let reads_rows = |condition: &Expr| expr_has_subquery(condition, &|subquery| !subquery.outer_ref_columns.is_empty());
     let is_asked = join.join_type == JoinType::Left && lateral_subquery(join).is_some() && join.filter.as_ref().is_some_and(reads_rows);

@@ -26,7 +26,7 @@ use crate::planner::operands::{
 };
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
-    type_coercion, unnested_arrays, untyped_literals, window_keys,
+    type_coercion, unnested_arrays, untyped_literals, window_counts, window_keys,
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
 use crate::syntax::type_operators::{CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
@@ -175,6 +175,7 @@ impl ExprPlanner for PgOperators {
         if let WindowFunctionDefinition::AggregateUDF(function) = raw.func_def {
             raw.func_def = WindowFunctionDefinition::AggregateUDF(over_frames(function));
         }
+        raw.func_def = window_counts::for_arguments(raw.func_def, &raw.args);
         match (name.as_str(), raw.args.len()) {
             ("sum", 1) => Ok(PlannerResult::Planned(self.window_sum(&raw))),
             ("avg", 1) => {

@@ -99,9 +99,9 @@ fn between(from: &DataType, to: &DataType) -> Option<String> {
 fn in_zone(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let Expr::Cast(Cast { expr: inner, field }) = &expr else { return Ok(Transformed::no(expr)) };
     let from = inner.get_type(schema).ok();
-    // The planner computes what has no columns; other dates are for later: see `dates_and_times`.
-    let is_constant_date =
-        from == Some(DataType::Date32) && matches!(field.data_type(), DataType::Timestamp(_, None)) && !reads_rows(inner);
+    // The planner computes what has no columns, or may have none once it has chosen; other dates are for later: see `dates_and_times`.
+    let may_be_computed = !reads_rows(inner) || inner.exists(|part| Ok(!crate::planner::node_expressions::chosen(part).is_empty()))?;
+    let is_constant_date = from == Some(DataType::Date32) && matches!(field.data_type(), DataType::Timestamp(_, None)) && may_be_computed;
     let name = if is_constant_date { Some(SqlType::Timestamp.name()) } else { from.and_then(|from| between(&from, field.data_type())) };
     let Some(name) = name else { return Ok(Transformed::no(expr)) };
     let call = casted(inner.as_ref().clone(), &name);

@@ -5,7 +5,7 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator, Value};
 
-use crate::syntax::expressions::case;
+use crate::syntax::expressions::{case, either, is_null};
 use crate::syntax::identifiers::fold;
 
 /// The call as CASE, if its third argument asks for that.
@@ -22,6 +22,11 @@ pub(crate) fn with_default(expr: &mut Expr) {
     }
     let there = FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(Value::Boolean(true).into())));
     let is_there = Expr::IsNotNull(Box::new(with_arguments(call, vec![there, offset.clone()])));
+    // No default stands in for a count that is NULL.
+    let is_there = match offset {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(count)) => either(is_there, is_null(count.clone())),
+        _ => is_there,
+    };
     let shifted = with_arguments(call, vec![value.clone(), offset.clone()]);
     *expr = case([(is_there, shifted)], Some(default.clone()));
 }

@@ -1,0 +1,147 @@
+//! LIMIT and OFFSET that are no whole constants: `LIMIT (SELECT n FROM settings)`, `OFFSET floor(random() * 10)`.
+//!
+//! DataFusion takes what it can compute while it plans, if that is an integer. Other numbers are rounded here. Counts that are known only when
+//! the statement runs are computed once, as a row of their own, and the rows are numbered and compared with it.
+
+use std::sync::Arc;
+
+use arrow::array::{AsArray, Int64Array};
+use arrow::datatypes::{DataType, Int64Type};
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, DFSchema, Result};
+use datafusion::functions_window::expr_fn::row_number;
+use datafusion::logical_expr::{
+    ColumnarValue, Distinct, Expr, ExprFunctionExt, ExprSchemable, Limit, LogicalPlan, LogicalPlanBuilder, SortExpr, Volatility, cast,
+    create_udf, lit,
+};
+use quire_functions::functions::{cast_udf, is_exact, sql_error};
+use quire_optimizer::contains_node;
+use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
+
+use crate::SqlError;
+use crate::planner::node_expressions::subquery_of;
+
+/// One of the two counts.
+#[derive(Clone, Copy)]
+struct Clause {
+    word: &'static str,
+    /// The SQLSTATE of a negative count.
+    negative: &'static str,
+    /// What NULL counts as.
+    absent: i64,
+}
+
+const LIMIT: Clause = Clause { word: "LIMIT", negative: "2201W", absent: i64::MAX };
+const OFFSET: Clause = Clause { word: "OFFSET", negative: "2201X", absent: 0 };
+
+/// The plan with whole constants in all limits that are left.
+pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Limit(limit) if has_expression(limit))))? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_throughout(|node| match node {
+        LogicalPlan::Limit(limit) if has_expression(&limit) => planned(limit).map(Transformed::yes),
+        other => Ok(Transformed::no(other)),
+    })?;
+    Ok(changed.data)
+}
+
+fn counts(limit: &Limit) -> impl Iterator<Item = &Expr> {
+    limit.skip.iter().chain(&limit.fetch).map(AsRef::as_ref)
+}
+
+fn has_expression(limit: &Limit) -> bool {
+    let is_plain = |count: &Expr| match count {
+        Expr::Literal(value, _) => value.data_type().is_integer(),
+        other => matches!(other, Expr::Placeholder(_)),
+    };
+    !counts(limit).all(is_plain)
+}
+
+fn planned(limit: Limit) -> Result<LogicalPlan> {
+    let mut is_late = false;
+    for count in counts(&limit) {
+        is_late |= count.exists(|part| Ok(part.is_volatile_node() || subquery_of(part).is_some()))?;
+    }
+    let whole = |count: Option<Box<Expr>>, clause: Clause| count.map(|count| clause.whole(*count)).transpose();
+    let (skip, fetch) = (whole(limit.skip, OFFSET)?, whole(limit.fetch, LIMIT)?);
+    if !is_late {
+        return Ok(LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: limit.input }));
+    }
+    let counts = LogicalPlanBuilder::empty(true).project([OFFSET.computed(skip), LIMIT.computed(fetch)])?.build()?;
+    match within_sort(&limit.input, &counts)? {
+        Some(plan) => Ok(plan),
+        None => selected(&limit.input, &[], &counts),
+    }
+}
+
+/// The plan with only those rows of its sort, if it has one, that the counts ask for.
+fn within_sort(plan: &LogicalPlan, counts: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+    match plan {
+        // That of another such limit has columns of our names below it. `windows_in_order` keeps its order.
+        LogicalPlan::Sort(sort) if sort.expr.iter().any(|key| key.expr == column("number")) => Ok(None),
+        LogicalPlan::Sort(sort) => selected(&sort.input, &sort.expr, counts).map(Some),
+        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
+            within_sort(plan.inputs()[0], counts)?.map(|input| plan.with_new_exprs(plan.expressions(), vec![input])).transpose()
+        }
+        // It sorts within itself, by columns that it need not give.
+        LogicalPlan::Distinct(Distinct::On(distinct)) if distinct.sort_expr.is_some() => {
+            Err(sql_error(SqlError::unsupported("DISTINCT ON with a LIMIT or OFFSET that is no constant")))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The rows that the counts ask for, in the order of the keys.
+fn selected(rows: &LogicalPlan, keys: &[SortExpr], counts: &LogicalPlan) -> Result<LogicalPlan> {
+    let columns = || rows.schema().columns().into_iter().map(Expr::Column);
+    // As columns, so that `random()` is drawn once for a row.
+    let values = keys.iter().enumerate().map(|(at, key)| key.expr.clone().alias(own(at)));
+    let order = keys.iter().enumerate().map(|(at, key)| key.with_expr(column(at)));
+    let number = if keys.is_empty() { row_number() } else { row_number().order_by(order.collect()).build()? };
+    let numbered = LogicalPlanBuilder::from(rows.clone()).project(columns().chain(values))?.window([number.alias(own("number"))])?;
+    let place = cast(column("number"), DataType::Int64) - column(OFFSET.word);
+    let is_wanted = place.clone().gt(lit(0i64)).and(place.lt_eq(column(LIMIT.word)));
+    numbered.cross_join(counts.clone())?.filter(is_wanted)?.sort([column("number").sort(true, false)])?.project(columns())?.build()
+}
+
+fn own(name: impl std::fmt::Display) -> String {
+    format!("quire:limit_{name}")
+}
+
+fn column(name: impl std::fmt::Display) -> Expr {
+    Expr::Column(Column::new_unqualified(own(name)))
+}
+
+impl Clause {
+    /// A count as an integer: 42804 for what is no number.
+    fn whole(self, count: Expr) -> Result<Expr> {
+        let field = count.to_field(&DFSchema::empty())?.1;
+        let ty = field.data_type();
+        if ty.is_integer() || ty.is_null() {
+            return Ok(count);
+        }
+        if ty.is_numeric() || is_exact(ty) || matches!(count, Expr::Literal(..) | Expr::Placeholder(_)) && ty.is_string() {
+            return Ok(cast_udf().call(vec![count, lit(SqlType::Int8.name())]));
+        }
+        let name = SqlType::of_field(&field).map_or_else(|| ty.to_string(), SqlType::unbounded_name);
+        Err(sql_error(SqlError::new("42804", format!("argument of {} must be type bigint, not type {name}", self.word))))
+    }
+
+    /// A count as a column that is never NULL or negative.
+    fn computed(self, count: Option<Expr>) -> Expr {
+        let checked = move |count: Option<i64>| match count.unwrap_or(self.absent) {
+            ..0 => Err(sql_error(SqlError::new(self.negative, format!("{} must not be negative", self.word)))),
+            count => Ok(count),
+        };
+        let run = Arc::new(move |args: &[ColumnarValue]| {
+            let counts = args[0].to_array(1)?;
+            let counts = counts.as_primitive::<Int64Type>().iter().map(checked).collect::<Result<Vec<_>>>()?;
+            Ok(ColumnarValue::Array(Arc::new(Int64Array::from(counts))))
+        });
+        let name = format!("quire_{}", self.word.to_lowercase());
+        let function = create_udf(&name, vec![DataType::Int64], DataType::Int64, Volatility::Immutable, run);
+        count.map_or_else(|| lit(self.absent), |count| function.call(vec![cast(count, DataType::Int64)])).alias(own(self.word))
+    }
+}
