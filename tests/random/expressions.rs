@@ -228,7 +228,7 @@ impl<'a> Maker<'a> {
             (0..self.random.between(0, 2)).map(|_| (self.some_expr(depth.min(1)), *self.random.pick(forms::DIRECTIONS))).collect();
         let mut frame = *self.random.pick(if counting { forms::COUNTING_FRAMES } else { forms::FRAMES });
         if !counting && self.random.chance(12) {
-            // What is added to a key has to fit it, and there can be only one.
+            // A distance goes by one key.
             order = vec![(self.expr(Type::Int, 0), *self.random.pick(forms::DIRECTIONS))];
             frame = *self.random.pick(forms::DISTANCE_FRAMES);
         }

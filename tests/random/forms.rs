@@ -313,8 +313,22 @@ pub(crate) fn windows(ty: Type) -> Forms {
 pub(crate) fn counting_windows(ty: Type) -> Forms {
     match ty {
         Type::BigInt => &["row_number(){tail}", "lag({any}){tail}", "sum({int}){tail}"],
-        Type::Int => &["ntile(3){tail}", "lag({any}){tail}", "lead({any}, 2){tail}", "lag({any}, 1, 0){tail}", "max({any}){tail}"],
-        _ => &["lag({any}){tail}", "lead({any}){tail}", "first_value({any}){tail}", "last_value({any}){tail}", "nth_value({any}, 2){tail}"],
+        Type::Int => &[
+            "ntile(3){tail}",
+            "lag({any}){tail}",
+            "lead({any}, 2){tail}",
+            "lag({any}, 1, 0){tail}",
+            "lag({any}, {int}){tail}",
+            "max({any}){tail}",
+        ],
+        _ => &[
+            "lag({any}){tail}",
+            "lead({any}){tail}",
+            "first_value({any}){tail}",
+            "last_value({any}){tail}",
+            "nth_value({any}, 2){tail}",
+            "lead({any}, {int}){tail}",
+        ],
     }
 }
 
@@ -334,6 +348,7 @@ pub(crate) const FRAMES: Forms = &[
 pub(crate) const DISTANCE_FRAMES: Forms = &[
     "RANGE BETWEEN 2 PRECEDING AND 1 FOLLOWING",
     "RANGE 3 PRECEDING",
+    "RANGE BETWEEN CURRENT ROW AND 2147483647 FOLLOWING",
     "RANGE BETWEEN 1 FOLLOWING AND 5 FOLLOWING",
     "RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING",
 ];

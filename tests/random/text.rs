@@ -70,8 +70,11 @@ impl Display for Query {
             write!(f, " ORDER BY {}", self.order_keys().join(", "))?;
         }
         let Some(Order { limit, offset, .. }) = &self.order else { return Ok(()) };
-        limit.iter().try_for_each(|limit| write!(f, " LIMIT {limit}"))?;
-        offset.iter().try_for_each(|offset| write!(f, " OFFSET {offset}"))
+        // One count is known only when the query runs, which DISTINCT ON does not take.
+        let is_distinct_on = matches!(&self.body, Body::Select(select) if matches!(select.distinct, Distinct::On(_)));
+        let written = |count: &u64| if *count == 3 && !is_distinct_on { "(SELECT 3)".into() } else { count.to_string() };
+        limit.iter().try_for_each(|limit| write!(f, " LIMIT {}", written(limit)))?;
+        offset.iter().try_for_each(|offset| write!(f, " OFFSET {}", written(offset)))
     }
 }
 

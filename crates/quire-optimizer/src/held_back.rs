@@ -5,7 +5,7 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -25,6 +25,10 @@ const CAST: &str = "quire_cast";
 /// Where a value is asked for, operands are written twice. That is done to so many levels, one within the other.
 const DOUBLED_MAX: usize = 4;
 
+fn is_negative(constant: &Expr) -> bool {
+    matches!(constant, Expr::Literal(ScalarValue::Int32(Some(..0)) | ScalarValue::Int64(Some(..0)), _))
+}
+
 fn may_fail(expr: &Expr) -> bool {
     let is_open = |operand: &Expr| !matches!(operand, Expr::Literal(..));
     let fails = |expr: &Expr| match expr {
@@ -33,7 +37,7 @@ fn may_fail(expr: &Expr) -> bool {
             let is_among = |names: &str| names.split(' ').any(|name| name == func.name());
             match args.as_slice() {
                 [value, Expr::Literal(to, _)] if func.name() == CAST => is_open(value) && to.try_as_str().flatten() != Some("text"),
-                [.., last] if is_among(BY_LAST) => is_open(last),
+                [.., last] if is_among(BY_LAST) => is_open(last) || func.name().starts_with("substr") && is_negative(last),
                 _ => func.name().starts_with(USER_FUNCTION) || is_among(BY_ANY) && args.iter().any(is_open),
             }
         }

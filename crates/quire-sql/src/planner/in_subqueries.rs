@@ -40,6 +40,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn is_nameless(expr: &Expr) -> bool {
     let Expr::InSubquery(InSubquery { subquery, .. }) = expr else { return false };
     let plan = subquery.subquery.as_ref();
-    let is_made_last = matches!(plan, LogicalPlan::Projection(list) if !matches!(list.expr.first(), Some(Expr::Column(_))));
+    // A cast, as of `row_number()`, is called as its column is.
+    let is_made_last = matches!(plan, LogicalPlan::Projection(list) if !matches!(list.expr.first(), Some(Expr::Column(_) | Expr::Cast(_))));
     !is_made_last && plan.schema().iter().next().is_some_and(|(relation, _)| relation.is_none())
 }

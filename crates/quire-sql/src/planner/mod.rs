@@ -83,6 +83,7 @@ pub(crate) mod view_relations;
 pub(crate) mod volatile_values;
 pub(crate) mod wide_lists;
 mod window_counts;
+mod window_distances;
 pub(crate) mod window_keys;
 pub(crate) mod windows_in_order;
 pub(crate) mod wire_type;

@@ -35,7 +35,7 @@ use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewri
 use crate::planner::subquery_call::{CALL, Kind, UNWANTED, WANTED, call};
 use crate::planner::{
     compared_constants, constant_types, infinite_parts, interval_keys, joins_by_row, nested_calls, not_decorrelated, refused_subqueries,
-    row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values, window_keys,
+    row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values, window_distances, window_keys,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -65,7 +65,8 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
             .and_then(constant_types::apply)
             .and_then(type_coercion::apply)
             .and_then(interval_keys::apply)
-            .and_then(window_keys::by_peers)?;
+            .and_then(window_keys::by_peers)
+            .and_then(window_distances::apply)?;
         let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
         let plan = compared_constants::apply(plan)?;
         infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)

@@ -9,10 +9,11 @@ use std::sync::{Arc, OnceLock};
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::count::count_udaf;
+use datafusion::functions_aggregate::regr::{regr_r2_udaf, regr_sxx_udaf, regr_syy_udaf};
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction, WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr};
-use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, ScalarUDF, WindowFunctionDefinition};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, ScalarUDF, WindowFunctionDefinition, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{
     self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, over_frames, sql_error, written_scale,
@@ -158,6 +159,9 @@ impl ExprPlanner for PgOperators {
             }
             (name, 2) if OF_FLOATS.contains(&name) => {
                 raw.args = raw.args.into_iter().map(|arg| self.call("quire_float", vec![arg])).collect();
+                if name == "regr_r2" {
+                    return determination(|function| aggregate(&raw, function, raw.args.clone())).map(PlannerResult::Planned);
+                }
                 Ok(PlannerResult::Original(raw))
             }
             ("regr_count", _) => {
@@ -186,6 +190,10 @@ impl ExprPlanner for PgOperators {
             ("row_number" | "rank" | "dense_rank" | "regr_count", _) => {
                 let number = window(&raw, raw.func_def.clone(), raw.args.clone());
                 Ok(PlannerResult::Planned(Expr::Cast(Cast::new(Box::new(number), DataType::Int64))))
+            }
+            ("regr_r2", 2) => {
+                let over = |function| window(&raw, WindowFunctionDefinition::AggregateUDF(over_frames(function)), raw.args.clone());
+                determination(over).map(PlannerResult::Planned)
             }
             ("ntile", _) => {
                 let number = window(&raw, raw.func_def.clone(), raw.args.clone());
@@ -245,6 +253,12 @@ fn with_typed_literals(items: Vec<Expr>, types: &[DataType]) -> Vec<Expr> {
 fn aggregate(raw: &RawAggregateExpr, function: Arc<datafusion::logical_expr::AggregateUDF>, args: Vec<Expr>) -> Expr {
     let treatment = raw.null_treatment;
     Expr::AggregateFunction(AggregateFunction::new_udf(function, args, raw.distinct, raw.filter.clone(), raw.order_by.clone(), treatment))
+}
+
+/// `regr_r2`, which is 1 where only the dependent value is the same in all rows; the planner's is NULL there.
+fn determination(of: impl Fn(Arc<datafusion::logical_expr::AggregateUDF>) -> Expr) -> Result<Expr> {
+    let is_level = of(regr_syy_udaf()).eq(lit(0.0)).and(of(regr_sxx_udaf()).not_eq(lit(0.0)));
+    when(is_level, lit(1.0)).otherwise(of(regr_r2_udaf()))
 }
 
 fn window(raw: &RawWindowExpr, fun: WindowFunctionDefinition, args: Vec<Expr>) -> Expr {

@@ -14,7 +14,7 @@ use crate::base::errors::syntax_error;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::function_forms::{ALL_ATTRIBUTES, VARIADIC_MARK};
 use crate::syntax::select_into;
-use crate::syntax::words::{at, closing, is, is_word, keyword, word, words};
+use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::syntax::{
     conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_locking, tokens_only,
     tokens_sequence, tokens_subscripts, tokens_table,
@@ -36,6 +36,22 @@ pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlError> {
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(respelled(statement)?);
     parser.parse_statement().map_err(|error| syntax_error(&error))
+}
+
+/// `ROLLUP ((a + b) * 2)`: the parser takes a key that begins with a parenthesis for a list of keys, so it is put into one.
+fn keys_as_lists(tokens: &mut Vec<TokenWithSpan>, open: usize) {
+    let Some(end) = closing(tokens, open).filter(|end| *end > open + 1) else { return };
+    let mut keys = vec![];
+    for key in listed(&tokens[open + 1..end]) {
+        let span = key.first().unwrap_or(&tokens[open]).span;
+        let is_misread = is(key.first(), &Token::LParen) && closing(key, 0) != Some(key.len() - 1);
+        keys.extend(is_misread.then(|| at(span, Token::LParen)));
+        keys.extend_from_slice(key);
+        keys.extend(is_misread.then(|| at(span, Token::RParen)));
+        keys.push(at(span, Token::Comma));
+    }
+    keys.pop();
+    tokens.splice(open + 1..end, keys);
 }
 
 /// Spellings that may stand anywhere in a statement.
@@ -130,8 +146,8 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 let end = closing(&tokens, i + 2).unwrap_or_default();
                 let has_rows = end > i && matches!(keyword(tokens.get(end + 1)), Keyword::ROW | Keyword::ROWS);
                 if has_rows && is_word(tokens.get(end + 2), "WITH") && is_word(tokens.get(end + 3), "TIES") {
-                    tokens.drain(end + 1..end + 4);
-                    tokens.splice(i..i + 2, [word(span, "LIMIT"), at(span, Token::make_word(TERM, None))]);
+                    tokens.splice(end + 1..end + 4, [at(span, Token::RParen)]);
+                    tokens.splice(i..i + 2, [word(span, "LIMIT"), at(span, Token::make_word(TERM, None)), at(span, Token::LParen)]);
                 } else if has_rows && is_word(tokens.get(end + 2), "ONLY") {
                     tokens.drain(end + 1..end + 3);
                     tokens.splice(i..i + 2, [word(span, "LIMIT")]);
@@ -147,6 +163,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             {
                 tokens[i].token = Token::make_word(&tokens[i].token.to_string().to_lowercase(), Some('"'));
             }
+            Keyword::CUBE | Keyword::ROLLUP | Keyword::SETS if is(tokens.get(i + 1), &Token::LParen) => keys_as_lists(&mut tokens, i + 1),
             // EXISTS (SELECT): of no columns at all.
             Keyword::SELECT
                 if i > 1
