@@ -105,6 +105,7 @@ files! {
     insert,
     insert_conflict,
     insert_conflict_keys,
+    insert_mixed_rows,
     insert_parts,
     literals_beside_limits,
     locking,

@@ -28,7 +28,7 @@ use crate::planner::query::{self, Query};
 use crate::planner::row_expressions;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::has_subquery;
-use crate::syntax::inserted_values::{of_one_type, rows_as_selects, values_of_column};
+use crate::syntax::inserted_values::{each_by_itself, of_one_type, rows_as_selects, values_of_column};
 use crate::syntax::overriding;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_events::Operation;
@@ -100,12 +100,6 @@ impl StatementContext {
         }
         cancel::check()?;
         let by_query = !matches!(source.body.as_ref(), SetExpr::Values(_));
-        if let SetExpr::Values(rows) = source.body.as_ref()
-            && rows.rows.iter().any(|row| row.iter().any(has_subquery))
-        {
-            *source.body = rows_as_selects(rows);
-        }
-        cancel::check()?;
         if ignored.is_empty()
             && let Some(rows) = self.constant_rows(&source, &shown, &targets)?
         {
@@ -114,8 +108,15 @@ impl StatementContext {
             return self.put(put, in_batches(&rows), transaction).await;
         }
         if let SetExpr::Values(rows) = source.body.as_mut() {
-            targets.iter().enumerate().for_each(|(position, &target)| of_one_type(rows, position, shown.columns[target].ty));
+            let types = || targets.iter().map(|&target| shown.columns[target].ty).enumerate();
+            types().for_each(|(position, ty)| each_by_itself(rows, position, ty));
+            if rows.rows.iter().any(|row| row.iter().any(has_subquery)) {
+                *source.body = rows_as_selects(rows);
+            } else {
+                types().for_each(|(position, ty)| of_one_type(rows, position, ty));
+            }
         }
+        cancel::check()?;
         let query = query::plan_source(&self.context, Statement::Query(source)).await?;
         let given = query.columns.len();
         if given > targets.len() {

@@ -83,6 +83,42 @@ pub(crate) fn values_of_column(rows: &mut Values, position: usize, ty: SqlType) 
     }
 }
 
+/// A column of VALUES whose rows may differ in type, with each value cast to the table's. The planner would take them to a type that they have
+/// in common first: 1 beside 2.50 would be the text `1.00`, and a `bigint` beside a float would lose its last digits.
+pub(crate) fn each_by_itself(rows: &mut Values, position: usize, ty: SqlType) {
+    use SqlType::{Char, Date, Float4, Float8, Int2, Int4, Int8, Interval, Text, Time, Timestamp, Timestamptz, Varchar};
+    let one = match ty {
+        // A cast would cut what is too long.
+        Text | Varchar(_) | Char(_) => Text,
+        Int2 | Int4 | Int8 | Float4 | Float8 | Date | Time | Timestamp | Timestamptz | Interval => ty,
+        _ => return,
+    };
+    let values = || rows.rows.iter().filter_map(|row| row.get(position)).filter(|value| !is_null(value));
+    let Some(first) = values().next() else { return };
+    // A cast would take these for numbers, and an assignment does not.
+    let has_truth = one != Text && values().any(|value| matches!(value, Expr::Value(value) if matches!(value.value, Value::Boolean(_))));
+    if has_truth || values().all(|value| is_of_same_type(first, value)) {
+        return;
+    }
+    for value in rows.rows.iter_mut().filter_map(|row| row.get_mut(position)) {
+        if cast_parts(value).is_none_or(|(_, said)| said != Some(one)) {
+            *value = typed_cast(taken(value), one);
+        }
+    }
+}
+
+/// Whether that shows in how they are written. Whole numbers count as of one type, which holds them all.
+fn is_of_same_type(one: &Expr, other: &Expr) -> bool {
+    let is_quoted = |expr: &Expr| matches!(expr, Expr::Value(value) if matches!(value.value, Value::SingleQuotedString(_) | Value::EscapedStringLiteral(_)));
+    let said = |expr: &Expr| cast_parts(expr).and_then(|(_, said)| said);
+    let is_whole =
+        |expr: &Expr| !is_quoted(expr) && said(expr).is_none() && number_text(expr).is_some_and(|digits| digits.parse::<i64>().is_ok());
+    one == other
+        || is_quoted(one) && is_quoted(other)
+        || is_whole(one) && is_whole(other)
+        || said(one).is_some_and(|ty| said(other) == Some(ty))
+}
+
 /// A column of VALUES that is planned, all of whose rows say the same of their type: defaults, casts and calls note it each in their own way.
 pub(crate) fn of_one_type(rows: &mut Values, position: usize, ty: SqlType) {
     let unbounded = |ty: SqlType| match ty {
