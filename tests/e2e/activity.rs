@@ -116,9 +116,12 @@ async fn a_session_is_ended_whatever_it_does() -> Result<()> {
 async fn a_session_ends_itself_and_one_whose_client_does_not_read() -> Result<()> {
     let quire = Quire::dev().await?;
     let watcher = quire.connect().await?;
-    let (mut client, _) = open(&quire).await?;
-    client.write(&query("SELECT pg_terminate_backend(pg_backend_pid())")).await?;
-    ensure!(last_words(&mut client).await? == "FATAL 57P01");
+    // Often: the statement, which is cancelled, and the session end at the same time.
+    for _ in 0..200 {
+        let (mut client, _) = open(&quire).await?;
+        client.write(&query("SELECT pg_terminate_backend(pg_backend_pid())")).await?;
+        ensure!(last_words(&mut client).await? == "FATAL 57P01");
+    }
     let (mut client, pid) = open(&quire).await?;
     let long = "SELECT repeat('x', 1000) FROM generate_series(1, 1000000)";
     client.write(&query(long)).await?;

@@ -372,7 +372,17 @@ impl Connection {
             self.session.put_back(session);
             result
         };
-        Ok(result.unwrap_or_else(|_| Err(self.panicked())))
+        let result = result.unwrap_or_else(|_| Err(self.panicked()));
+        self.unless_ended(result)
+    }
+
+    /// A session that is ended has its statement cancelled, which may be done first. Its client is told of the end only.
+    fn unless_ended<T>(&mut self, result: Result<T, SqlError>) -> Result<Result<T, SqlError>, WireError> {
+        let is_cancelled = result.as_ref().is_err_and(|error| error.code == "57014");
+        match is_cancelled.then(|| (&mut self.is_to_end).now_or_never()).flatten() {
+            Some(error) => Err(WireError::Protocol(error)),
+            None => Ok(result),
+        }
     }
 
     /// The next piece of a result; 57014 when a cancel request comes first.
@@ -386,14 +396,12 @@ impl Connection {
             biased;
             error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
             next = AssertUnwindSafe(stream.next()).catch_unwind(), if is_wanted => next,
-            () = self.cancel.triggered() => return Ok(Err(SqlError::cancelled())),
+            () = self.cancel.triggered() => Ok(Some(Err(SqlError::cancelled()))),
             () = self.wire.gone() => return Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
             () = self.door.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
         };
-        Ok(match next {
-            Ok(item) => item.transpose(),
-            Err(_) => Err(self.panicked()),
-        })
+        let next = next.map_or_else(|_| Err(self.panicked()), Option::transpose);
+        self.unless_ended(next)
     }
 
     /// Sends a simple-protocol response, all but its CommandComplete.
