@@ -296,7 +296,7 @@ impl Written<'_> {
         let is_meant = |column: &&Column| column.is_merged && position(columns, &column.name).is_some();
         let merged: HashMap<String, Expr> = columns.iter().filter(is_meant).map(|c| (c.name.clone(), c.expr.clone())).collect();
         if !merged.is_empty() {
-            let _: ControlFlow<()> = within.visit(&mut Merged { merged, written: self, hidden: vec![] });
+            let _: ControlFlow<()> = within.visit(&mut Merged { merged, written: self, hidden: vec![], aside: vec![] });
         }
     }
 
@@ -399,6 +399,8 @@ struct Merged<'a, 'b> {
     written: &'a mut Written<'b>,
     /// Columns of the subqueries that are under way: there, a name means theirs. `None`: they are not known.
     hidden: Vec<Option<Vec<String>>>,
+    /// Those of a select and its query, for each subquery in its FROM that is under way: without LATERAL it does not see them.
+    aside: Vec<Vec<Option<Vec<String>>>>,
 }
 
 impl VisitorMut for Merged<'_, '_> {
@@ -418,6 +420,20 @@ impl VisitorMut for Merged<'_, '_> {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         self.hidden.push(self.written.names_in(&select.from));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if matches!(factor, TableFactor::Derived { lateral: false, .. }) {
+            self.aside.push(self.hidden.split_off(self.hidden.len().saturating_sub(2)));
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if matches!(factor, TableFactor::Derived { lateral: false, .. }) {
+            self.hidden.extend(self.aside.pop().into_iter().flatten());
+        }
         ControlFlow::Continue(())
     }
 
