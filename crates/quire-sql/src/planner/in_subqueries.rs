@@ -1,7 +1,8 @@
 //! `x IN (SELECT a AS b … ORDER BY c LIMIT 1) OR …`
 //!
 //! For a condition that is not ANDed with the others the planner makes a join that marks rows, and takes the sub-query's column for two, one of the
-//! join's name and one without, if that column has no relation's name and is not made by the uppermost step. It gets one here.
+//! join's name and one without, if that column has no relation's name and is not made by the uppermost step, or by a cast there.
+//! It gets one here.
 
 use std::sync::Arc;
 
