@@ -823,7 +823,7 @@ impl From<&t::Change> for p::Change {
             t::Change::SegmentAdded(segment) => Change::SegmentAdded(segment.as_ref().into()),
             t::Change::SegmentRemoved { table, segment } => Change::SegmentRemoved(SegmentRemoved { table: table.0, segment: segment.0 }),
             t::Change::RowsDeleted { table, rows } => {
-                let set = rows.iter().copied().collect::<t::RowSet>().to_treemap();
+                let set = rows.iter().map(|row| row.0).collect::<RoaringTreemap>();
                 let mut bytes = Vec::with_capacity(set.serialized_size());
                 set.serialize_into(&mut bytes).expect("writing to a vector does not fail");
                 Change::RowsDeleted(RowsDeleted { table: table.0, rows: bytes.into() })

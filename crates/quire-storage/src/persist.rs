@@ -48,7 +48,8 @@ pub(crate) enum LoadError {
 }
 
 fn key(prefix: u8, parts: &[u64]) -> Vec<u8> {
-    let mut key = vec![prefix];
+    let mut key = Vec::with_capacity(1 + size_of_val(parts));
+    key.push(prefix);
     parts.iter().for_each(|p| key.extend(p.to_be_bytes()));
     key
 }
@@ -78,9 +79,7 @@ fn clear(prefix: u8, parts: &[u64]) -> Write {
 
 /// The key of a delta batch in the family `delta`.
 pub(crate) fn delta_key(table: TableId, first: RowId) -> Vec<u8> {
-    let mut key = table.0.to_be_bytes().to_vec();
-    key.extend(first.0.to_be_bytes());
-    key
+    [table.0.to_be_bytes().as_slice(), &first.0.to_be_bytes()].concat()
 }
 
 /// Removes a table's delta rows below `end`.

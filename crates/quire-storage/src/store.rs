@@ -53,14 +53,38 @@ pub(crate) enum Write {
     DeleteRange(Family, Vec<u8>, Vec<u8>),
 }
 
+/// What RocksDB puts before the writes of a batch, and at most before each.
+const BATCH_HEAD_BYTES: usize = 12;
+
 impl Write {
-    /// The key that it sets.
-    pub(crate) fn put_key(&self) -> Option<(Family, &[u8])> {
+    fn bytes(&self) -> usize {
+        let own = match self {
+            Write::Put(_, key, value) => key.len() + value.len(),
+            Write::Delete(_, key) => key.len(),
+            Write::DeleteRange(_, start, end) => start.len() + end.len(),
+        };
+        own + BATCH_HEAD_BYTES
+    }
+
+    /// The one key that it is about.
+    fn key(&self) -> Option<(Family, &[u8])> {
         match self {
-            Write::Put(family, key, _) => Some((*family, key)),
-            Write::Delete(..) | Write::DeleteRange(..) => None,
+            Write::Put(family, key, _) | Write::Delete(family, key) => Some((*family, key)),
+            Write::DeleteRange(..) => None,
         }
     }
+}
+
+/// Writes that come to the same and cost less. Between two removals of ranges their keys ascend, so that RocksDB finds the place of each
+/// beside the last one's, and of each key there is the last write only: the log's position, and a table's last writes, are in every entry's.
+pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
+    for between in writes.split_mut(|write| write.key().is_none()) {
+        // The last write of a key comes first, and stays.
+        between.reverse();
+        between.sort_by(|a, b| a.key().cmp(&b.key()));
+    }
+    writes.dedup_by(|a, b| a.key().is_some() && a.key() == b.key());
+    writes
 }
 
 /// What the store said when it failed. The node that gets one stops serving.
@@ -234,7 +258,7 @@ impl OrderedStore for RocksStore {
     fn write(&self, writes: Vec<Write>) -> Result<(), StoreFailure> {
         // Each is found by its name, under a lock: once a batch.
         let families = FAMILIES.map(|family| self.family(family));
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(writes.iter().map(Write::bytes).sum::<usize>() + BATCH_HEAD_BYTES);
         for write in writes {
             match write {
                 Write::Put(family, key, value) => batch.put_cf(&families[family as usize], key, value),
@@ -260,5 +284,39 @@ impl OrderedStore for RocksStore {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn after(writes: Vec<Write>) -> BTreeMap<(Family, Vec<u8>), Bytes> {
+        let mut pairs = BTreeMap::new();
+        for write in writes {
+            match write {
+                Write::Put(family, key, value) => drop(pairs.insert((family, key), value)),
+                Write::Delete(family, key) => drop(pairs.remove(&(family, key))),
+                Write::DeleteRange(family, start, end) => pairs.retain(|(of, key), _| *of != family || !(&start..&end).contains(&key)),
+            }
+        }
+        pairs
+    }
+
+    proptest! {
+        #[test]
+        fn writes_in_order_come_to_the_same(steps in prop::collection::vec((0..10, 0..2usize, 0..6u8, any::<u8>()), 0..40)) {
+            let write = |(kind, family, key, value): (i32, usize, u8, u8)| match kind {
+                0 => Write::DeleteRange(FAMILIES[family], vec![key], vec![key + 2]),
+                1 | 2 => Write::Delete(FAMILIES[family], vec![key]),
+                _ => Write::Put(FAMILIES[family], vec![key], vec![value].into()),
+            };
+            let writes: Vec<Write> = steps.into_iter().map(write).collect();
+            prop_assert_eq!(after(in_order(writes.clone())), after(writes));
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arrow::buffer::{BooleanBuffer, Buffer};
@@ -16,6 +17,8 @@ const CHUNK_BITS: u32 = 16;
 const CHUNK_MASK: u64 = (1 << CHUNK_BITS) - 1;
 /// Of a chunk with more ids, who asks for many rows gets a bit for each.
 const DENSE_ABOVE: u64 = 256;
+/// So many single rows are asked for before that: a commit asks for one or two, and then changes the chunk.
+const LOOKS_MAX: u32 = 64;
 
 /// A set of row ids. A clone shares everything; a change afterwards copies one chunk (8 KiB at most) and a path of a shallow tree.
 ///
@@ -34,11 +37,13 @@ struct Chunk {
     ids: RoaringBitmap,
     /// A bit for each id that there could be, since somebody first asked for them. Scans ask again and again.
     words: OnceLock<Box<[u64]>>,
+    /// How often a row was asked for without them.
+    looks: AtomicU32,
 }
 
 impl From<RoaringBitmap> for Chunk {
     fn from(ids: RoaringBitmap) -> Chunk {
-        Chunk { ids, words: OnceLock::new() }
+        Chunk { ids, words: OnceLock::new(), looks: AtomicU32::new(0) }
     }
 }
 
@@ -56,15 +61,20 @@ impl PartialEq for Chunk {
 }
 
 impl Chunk {
+    fn forget_words(&mut self) {
+        (self.words, self.looks) = Default::default();
+    }
+
     fn insert(&mut self, low: u32) -> bool {
-        self.words = OnceLock::new();
+        self.forget_words();
         self.ids.insert(low)
     }
 
     fn contains(&self, low: u32) -> bool {
-        match self.ids.len() <= DENSE_ABOVE {
-            true => self.ids.contains(low),
-            false => self.words()[low as usize / 64] >> (low % 64) & 1 == 1,
+        let is_worth_words = || self.ids.len() > DENSE_ABOVE && self.looks.fetch_add(1, Ordering::Relaxed) >= LOOKS_MAX;
+        match self.words.get().is_some() || is_worth_words() {
+            true => self.words()[low as usize / 64] >> (low % 64) & 1 == 1,
+            false => self.ids.contains(low),
         }
     }
 
@@ -261,7 +271,7 @@ impl Extend<RowId> for RowSet {
         while let Some(&(number, _)) = rows.peek() {
             let chunk = Arc::make_mut(self.chunks.entry(number).or_default());
             let before = chunk.ids.len();
-            chunk.words = OnceLock::new();
+            chunk.forget_words();
             chunk.ids.extend(std::iter::from_fn(|| rows.next_if(|(next, _)| *next == number).map(|(_, low)| low)));
             self.len += chunk.ids.len() - before;
         }

@@ -29,7 +29,7 @@ impl Session {
         {
             self.enter_scope().await?;
             let (parameters, columns) = self.statement.described_call(call, &self.known_types(parameters))?;
-            return Ok(Prepared { statement: parsed, parameters, columns, ready: None, wants: vec![] });
+            return Ok(Prepared { statement: parsed, parameters, columns, ready: None, is_brief: false, wants: vec![] });
         }
         if matches!(&parsed.command, Command::Sql(statement) if !matches!(statement.as_ref(), Statement::Prepare { .. })) {
             self.enter_scope().await?;
@@ -48,7 +48,7 @@ impl Session {
             // The $n of a PREPARE are those of the statement within.
             Command::Sql(statement) if !matches!(statement.as_ref(), Statement::Prepare { .. }) => statement,
             Command::Pg(_) | Command::Sql(_) => {
-                return Ok(Prepared { statement: parsed, parameters: vec![], columns: None, ready: None, wants: vec![] });
+                return Ok(Prepared { statement: parsed, parameters: vec![], columns: None, ready: None, is_brief: false, wants: vec![] });
             }
         };
         let mut parameters = self.known_types(parameters);
@@ -67,7 +67,8 @@ impl Session {
         let description = self.description(&resolved, parameters).await?;
         let Description { parameters, columns } = description.as_ref();
         let ready = if locks { None } else { Ready::of(&self.statement, &resolved, parameters, columns.as_ref()) };
-        Ok(Prepared { statement: parsed, parameters: parameters.clone(), columns: columns.clone(), ready, wants })
+        let is_brief = ready.is_some() && self.is_brief(&parsed);
+        Ok(Prepared { statement: parsed, parameters: parameters.clone(), columns: columns.clone(), ready, is_brief, wants })
     }
 
     /// What a statement takes and gives. Its names are resolved; `given` are the types that the client fixed.

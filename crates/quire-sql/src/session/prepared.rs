@@ -21,6 +21,8 @@ pub struct Prepared {
     pub columns: Option<Arc<Vec<OutputColumn>>>,
     /// Taken apart, when it is of a shape that needs no plan.
     pub(crate) ready: Option<Ready>,
+    /// It is ready, and over in no time for as long as it is.
+    pub(crate) is_brief: bool,
     /// What it needs rights for.
     pub(crate) wants: Vec<Want>,
 }

@@ -54,9 +54,11 @@ impl Session {
     /// Whether a prepared statement is one of these, with such parameters.
     pub fn runs_briefly(&self, prepared: &Prepared, parameters: &[ParamValue]) -> bool {
         let bytes: usize = parameters.iter().map(|value| value.get_buffer_memory_size()).sum();
+        let ready = prepared.ready.as_ref();
+        let is_as_prepared = || ready.is_some_and(|ready| self.statement.still_meant(ready).is_some()) && self.ends_briefly();
         // What it says is all that it may do: the values are in it otherwise.
-        let reads_row = is_short(&prepared.statement.source) && prepared.ready.as_ref().is_some_and(Ready::reads_one_row);
-        bytes <= VALUES_BYTES_MAX && (reads_row || self.is_brief(&prepared.statement))
+        let reads_row = || ready.is_some_and(Ready::reads_one_row) && is_short(&prepared.statement.source);
+        bytes <= VALUES_BYTES_MAX && (prepared.is_brief && is_as_prepared() || reads_row() || self.is_brief(&prepared.statement))
     }
 
     /// Whether the transaction can be ended in no time, and a row be changed in it.

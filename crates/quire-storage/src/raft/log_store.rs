@@ -9,11 +9,13 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::Mutex;
 use quire_kit::{Gathering, clock};
 
 use super::Group;
 use super::agreed::Agreed;
 use super::codec::{Enveloped, decode, encode};
+use super::log_tail::LogTail;
 use crate::store::{Family, OrderedStore, Write};
 
 pub(super) const VOTE: &[u8] = b"vote";
@@ -25,6 +27,7 @@ const READ_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     store: Arc<dyn OrderedStore>,
+    tail: Arc<Mutex<LogTail>>,
     /// Says how to write.
     agreed: Agreed,
     /// To the thread that fsyncs.
@@ -35,7 +38,7 @@ impl LogStore {
     pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: Agreed) -> Result<LogStore, io::Error> {
         let synced = store.clone();
         let flusher = Gathering::start("log fsync", move |appends| flush(synced.as_ref(), appends))?;
-        Ok(LogStore { store, agreed, flusher })
+        Ok(LogStore { store, tail: Arc::default(), agreed, flusher })
     }
 
     fn put<T: Enveloped>(&self, key: &[u8], value: &T) -> Result<(), io::Error> {
@@ -77,15 +80,21 @@ impl RaftLogReader<Group> for LogStore {
             Bound::Unbounded => 0,
         };
         let end = match range.end_bound() {
-            Bound::Included(i) => Some(index_key(i + 1)),
-            Bound::Excluded(i) => Some(index_key(*i)),
+            Bound::Included(i) => Some(i + 1),
+            Bound::Excluded(i) => Some(*i),
             Bound::Unbounded => None,
         };
-        let pairs = self.store.scan(Family::Log, &index_key(start), end.as_deref(), usize::MAX)?;
+        if let Some(entries) = end.and_then(|end| self.tail.lock().get(start..end)) {
+            return Ok(entries);
+        }
+        let pairs = self.store.scan(Family::Log, &index_key(start), end.map(index_key).as_deref(), usize::MAX)?;
         pairs.iter().map(|(_, value)| decode(value)).collect()
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<EntryOf<Group>>, io::Error> {
+        if let Some(entries) = self.tail.lock().get(start..end) {
+            return Ok(entries);
+        }
         let mut entries = Vec::new();
         let mut bytes = 0;
         for index in start..end {
@@ -131,17 +140,21 @@ impl RaftLogStorage<Group> for LogStore {
         I: IntoIterator<Item = EntryOf<Group>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut writes = Vec::new();
+        let (mut writes, mut appended) = (vec![], vec![]);
         let form = self.agreed.form();
         for entry in entries {
-            writes.push(Write::Put(Family::Log, index_key(entry.index()), encode(form, &entry)?));
+            let bytes = encode(form, &entry)?;
+            writes.push(Write::Put(Family::Log, index_key(entry.index()), bytes.clone()));
+            appended.push((entry, bytes.len()));
         }
         self.store.write(writes)?;
+        appended.into_iter().for_each(|(entry, bytes)| self.tail.lock().push(entry, bytes));
         if self.flusher.give(callback) { Ok(()) } else { Err(io::Error::other("the fsync thread has ended")) }
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<Group>>) -> Result<(), io::Error> {
         let start = last_log_id.map_or(0, |id| id.index + 1);
+        self.tail.lock().clear();
         self.store.write(vec![Write::DeleteRange(Family::Log, index_key(start), index_key(u64::MAX))])?;
         let store = self.store.clone();
         quire_kit::task::blocking(move || store.sync()).await?;
@@ -153,6 +166,7 @@ impl RaftLogStorage<Group> for LogStore {
             Write::Put(Family::Meta, PURGED.to_vec(), encode(self.agreed.form(), &log_id)?),
             Write::DeleteRange(Family::Log, index_key(0), index_key(log_id.index + 1)),
         ];
+        self.tail.lock().clear();
         self.store.write(writes)?;
         Ok(())
     }

@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, FuturesUnordered};
+use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::BasicNode;
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use quire_kit::clock;
@@ -24,6 +26,7 @@ use super::Group;
 use super::agreed::Agreed;
 use super::cluster::Cluster;
 use super::codec::{Enveloped, decode, encode};
+use super::commit_notices;
 use super::large_entries::{Ahead, carried, carried_mut};
 use super::peer_connections::{Line, Reach};
 use super::runtime::CALL_MAX;
@@ -233,6 +236,17 @@ impl RaftNetworkV2<Group> for Peer {
             Some(answer) => answer,
             None => self.call(Call::Append, &rpc, append_deadline(&rpc)).await,
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Group>, RPCError<Group>>>, RPCError<Group>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Group>> + Send + Unpin + 'static,
+    {
+        stream_append_sequential(self, commit_notices::joined(input), option)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Group>, _: RPCOption) -> Result<VoteResponse<Group>, RPCError<Group>> {

@@ -1,6 +1,6 @@
 //! Applying committed entries: `quire-log` decides, one batch writes it down, readers are shown the new view.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::persist;
 use crate::recent_notifications::ToldBy;
 use crate::replica::{Members, Published, RECENT_ENTRY_BYTES_MAX, Told};
 use crate::retired::{Retired, RetiredSegments};
-use crate::store::{Family, OrderedStore, Write};
+use crate::store::{self, Family, OrderedStore, Write};
 
 pub(crate) const APPLIED: &[u8] = b"applied";
 /// Entries that are applied and written down as one, when so many are there.
@@ -368,7 +368,7 @@ impl StateMachine {
             self.retired.pop_front();
         }
         writes.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(Form::at(self.applied.level), &self.applied)?));
-        self.store.write(last_of_each(writes))?;
+        self.store.write(store::in_order(writes))?;
         self.published.name(self.applied.log_name.clone());
         self.agree();
         if changes_members {
@@ -379,14 +379,6 @@ impl StateMachine {
         }
         Ok(())
     }
-}
-
-/// Without the values that a later write of the batch replaces: the log's position, and a table's last writes, are in every entry's.
-fn last_of_each(writes: Vec<Write>) -> Vec<Write> {
-    let mut seen = HashSet::with_capacity(writes.len());
-    let is_last: Vec<bool> = writes.iter().rev().map(|write| write.put_key().is_none_or(|key| seen.insert(key))).collect();
-    drop(seen);
-    writes.into_iter().zip(is_last.into_iter().rev()).filter(|(_, is_last)| *is_last).map(|(write, _)| write).collect()
 }
 
 /// An entry that this version cannot read. Others can: whoever went on without it would differ from them.

@@ -1,0 +1,79 @@
+//! Tells followers how far the log is committed along with the next entries, where those come soon.
+//!
+//! openraft sends a request without entries after each commit. Where commits follow each other, that is every second request, and the next entries
+//! wait behind it. Nobody waits for it: a commit is acknowledged when the leader has applied it.
+
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
+use openraft::raft::AppendEntriesRequest;
+use quire_kit::clock;
+
+use super::Group;
+
+/// For so long a request without entries waits for one that takes its place: a follower applies the last entry that much later.
+const WAIT_MAX: Duration = Duration::from_millis(10);
+
+type Request = AppendEntriesRequest<Group>;
+
+/// The requests, but for those without entries that the next one follows at once: it goes on from the same place, and says all that they did. A
+/// heartbeat is the last of its stream, and does not wait.
+pub(super) fn joined(requests: impl Stream<Item = Request> + Send + Unpin + 'static) -> BoxStream<'static, Request> {
+    let next = |mut requests: stream::Fuse<_>| async move {
+        let request: Request = requests.next().await?;
+        let later = match request.entries.is_empty() {
+            true => clock::timeout(WAIT_MAX, requests.next()).await.unwrap_or_default(),
+            false => None,
+        };
+        Some((later.unwrap_or(request), requests))
+    };
+    stream::unfold(requests.fuse(), next).boxed()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt;
+    use futures::channel::mpsc;
+    use openraft::entry::RaftEntry;
+    use openraft::testing::log_id;
+    use openraft::type_config::alias::{EntryOf, VoteOf};
+
+    use super::*;
+
+    fn request(committed: u64, entries: u64) -> Request {
+        let at = |index| log_id::<Group>(1, 1, index);
+        Request {
+            vote: VoteOf::<Group>::new_committed(1, 1),
+            prev_log_id: Some(at(committed)),
+            entries: (1..=entries).map(|next| EntryOf::<Group>::new_blank(at(committed + next))).collect(),
+            leader_commit: Some(at(committed)),
+        }
+    }
+
+    fn told(request: Option<Request>) -> Option<(u64, usize)> {
+        request.map(|request| (request.leader_commit.unwrap().index, request.entries.len()))
+    }
+
+    #[tokio::test]
+    async fn entries_take_a_notice_along_and_one_alone_is_not_lost() {
+        let (given, requests) = mpsc::unbounded();
+        let mut sent = joined(requests);
+        for request in [request(1, 1), request(2, 0), request(2, 3), request(5, 0)] {
+            given.unbounded_send(request).unwrap();
+        }
+        assert_eq!(told(sent.next().now_or_never().unwrap()), Some((1, 1)));
+        assert_eq!(told(sent.next().now_or_never().unwrap()), Some((2, 3)));
+        assert_eq!(told(sent.next().await), Some((5, 0)));
+        given.unbounded_send(request(5, 2)).unwrap();
+        assert_eq!(told(sent.next().await), Some((5, 2)));
+    }
+
+    #[tokio::test]
+    async fn a_heartbeat_does_not_wait() {
+        let mut sent = joined(stream::iter([request(7, 0)]));
+        assert_eq!(told(sent.next().now_or_never().unwrap()), Some((7, 0)));
+        assert_eq!(told(sent.next().await), None);
+    }
+}

@@ -1,0 +1,68 @@
+//! The last entries of Raft's log, in memory: each is read right after it was appended, once for each follower and once to be applied.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use openraft::entry::RaftEntry;
+use openraft::type_config::alias::EntryOf;
+
+use super::Group;
+
+const ENTRIES_MAX: usize = 64;
+/// A larger entry is not kept, so that all take 4 MiB at most.
+const ENTRY_BYTES_MAX: usize = 64 << 10;
+
+/// Entries that follow each other, as the store has them.
+#[derive(Default)]
+pub(super) struct LogTail(VecDeque<EntryOf<Group>>);
+
+impl LogTail {
+    /// The log has this entry now, of so many bytes.
+    pub(super) fn push(&mut self, entry: EntryOf<Group>, bytes: usize) {
+        if bytes > ENTRY_BYTES_MAX {
+            return self.clear();
+        }
+        if self.0.back().is_some_and(|last| last.index() + 1 != entry.index()) {
+            self.clear();
+        }
+        if self.0.len() == ENTRIES_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(entry);
+    }
+
+    /// The log has lost entries.
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Those of these indexes, if all are here.
+    pub(super) fn get(&self, indexes: Range<u64>) -> Option<Vec<EntryOf<Group>>> {
+        let first = self.0.front()?.index();
+        let (from, to) = (indexes.start.checked_sub(first)?, indexes.end.checked_sub(first)?);
+        (from <= to && to <= self.0.len() as u64).then(|| self.0.range(from as usize..to as usize).cloned().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::testing::log_id;
+
+    use super::*;
+
+    #[test]
+    fn it_gives_all_of_a_range_or_nothing() {
+        let mut tail = LogTail::default();
+        let push = |tail: &mut LogTail, index, bytes| tail.push(EntryOf::<Group>::new_blank(log_id::<Group>(1, 1, index)), bytes);
+        let got = |tail: &LogTail, range| tail.get(range).map(|entries| entries.iter().map(RaftEntry::index).collect::<Vec<_>>());
+        (1..=100).for_each(|index| push(&mut tail, index, 10));
+        assert_eq!(got(&tail, 98..101), Some(vec![98, 99, 100]));
+        assert_eq!(got(&tail, 37..38), Some(vec![37]));
+        assert_eq!((got(&tail, 36..38), got(&tail, 100..102)), (None, None));
+        push(&mut tail, 101, ENTRY_BYTES_MAX + 1);
+        push(&mut tail, 102, 10);
+        assert_eq!((got(&tail, 101..103), got(&tail, 102..103)), (None, Some(vec![102])));
+        push(&mut tail, 200, 10);
+        assert_eq!((got(&tail, 102..104), got(&tail, 200..201)), (None, Some(vec![200])), "after a snapshot");
+    }
+}
