@@ -163,6 +163,7 @@ files! {
     select_orders,
     select_outer_relations,
     select_outer_values,
+    select_parenthesized,
     select_recursive,
     select_simplified,
     select_subqueries,

@@ -52,7 +52,7 @@ impl Session {
             }
         };
         let mut parameters = self.known_types(parameters);
-        void_arguments::leave_out(statement, &self.source, &mut parameters);
+        void_arguments::leave_out(statement, &mut parameters);
         let parameters = &parameters;
         if !name.is_empty() {
             self.statement.settle(statement, &self.home())?;

@@ -48,6 +48,7 @@ pub(crate) mod outer_columns;
 pub(crate) mod outer_values;
 pub(crate) mod overriding;
 pub(crate) mod own_database;
+mod parenthesized_queries;
 pub(crate) mod parse;
 pub(crate) mod pg_statement;
 pub(crate) mod planner_form;

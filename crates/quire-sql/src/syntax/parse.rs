@@ -16,7 +16,7 @@ use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::syntax::source_text::SourceText;
 use crate::syntax::tokens::{self, Piece};
 use crate::syntax::words::keyword;
-use crate::syntax::{catalog_queries, depth_limit, long_lists};
+use crate::syntax::{catalog_queries, depth_limit, long_lists, parenthesized_queries};
 
 /// Characters of SQL text in logs.
 const LOGGED_CHARACTERS: usize = 500;
@@ -62,19 +62,23 @@ pub(crate) fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result
         Err(error) => return Err(parser_error(&ParserError::from(error), sql)),
     };
     let kept = if pieces.passwords.is_empty() { source.clone() } else { Arc::<str>::from(masked(sql, &pieces.passwords)).into() };
+    // Asked once: a string of many statements is long.
+    let of_catalogs = catalog_queries::mentions_system_catalog(sql);
     let mut parsed = vec![];
     for piece in pieces.pieces {
-        parsed.extend(commands(sql, piece)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
+        parsed.extend(commands(sql, piece, of_catalogs)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
     }
     Ok(parsed)
 }
 
-fn commands(sql: &str, piece: Piece) -> Result<Vec<Command>, SqlError> {
+fn commands(sql: &str, piece: Piece, of_catalogs: bool) -> Result<Vec<Command>, SqlError> {
+    let command = |statement| Command::Sql(Box::new(if of_catalogs { catalog_queries::rewrite(statement) } else { statement }));
     Ok(match piece {
-        Piece::Sql(tokens) => sql_statements(sql, tokens)?.into_iter().map(|statement| Command::Sql(Box::new(statement))).collect(),
+        Piece::Sql(tokens) => sql_statements(sql, tokens)?.into_iter().map(command).collect(),
         Piece::Pg(statement) => vec![Command::Pg(Arc::new(statement))],
         Piece::Schema(parts) => {
-            let mut parts = parts.into_iter().map(|part| commands(sql, part)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
+            let mut parts =
+                parts.into_iter().map(|part| commands(sql, part, of_catalogs)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
             let Some(create) = parts.next() else { return Ok(vec![]) };
             let filled = FilledSchema { create, elements: parts.collect() };
             vec![Command::Pg(Arc::new(PgStatement::CreateSchema(Box::new(filled))))]
@@ -85,19 +89,19 @@ fn commands(sql: &str, piece: Piece) -> Result<Vec<Command>, SqlError> {
 fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement>, SqlError> {
     depth_limit::check(&tokens)?;
     let joins = tokens.iter().filter(|token| keyword(Some(token)) == Keyword::JOIN).count();
+    let has_parenthesized = parenthesized_queries::may_have(&tokens);
     let parsed = match joins {
         0 | 1 => statements(&PgDialect, tokens),
         _ => statements(&PgDialect, tokens.clone()).or_else(|error| statements(&NestedJoins, tokens).map_err(|_| error)),
     };
     let mut statements = parsed.map_err(|e| parser_error(&e, sql))?;
+    if has_parenthesized {
+        statements.iter_mut().for_each(parenthesized_queries::join);
+    }
     if sql.len() >= long_lists::TEXT_BYTES_MIN {
         statements.iter_mut().for_each(long_lists::gather);
     }
-    // Asked once: a string of many statements is long.
-    match catalog_queries::mentions_system_catalog(sql) {
-        true => Ok(statements.into_iter().map(catalog_queries::rewrite).collect()),
-        false => Ok(statements),
-    }
+    Ok(statements)
 }
 
 /// The text with stars for what stands at these places, which are string constants. Everything keeps its place.

@@ -15,11 +15,8 @@ use crate::syntax::type_names::sql_type;
 const VOID: Option<WireType> = Some(WireType::Scalar(SqlType::Void));
 
 /// Takes them out of a statement's calls. `types` are those that the client says; those that the statement says come in.
-pub(crate) fn leave_out(statement: &mut Statement, text: &str, types: &mut Vec<Option<WireType>>) {
-    let is_named = || text.as_bytes().windows(4).any(|word| word.eq_ignore_ascii_case(b"void"));
-    if types.contains(&VOID) || is_named() {
-        let _: ControlFlow<()> = statement.visit(&mut Arguments(types));
-    }
+pub(crate) fn leave_out(statement: &mut Statement, types: &mut Vec<Option<WireType>>) {
+    let _: ControlFlow<()> = statement.visit(&mut Arguments(types));
 }
 
 struct Arguments<'a>(&'a mut Vec<Option<WireType>>);
