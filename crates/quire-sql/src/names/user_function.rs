@@ -3,6 +3,7 @@
 //! It computes nothing by itself: it hands its arguments to whoever runs functions for the session. While a statement runs that may change
 //! something, that is the session, which has the transaction and serves calls between the rows; otherwise a session apart that only reads.
 
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use parking_lot::Mutex;
 use quire_functions::functions::{home_of, range_constructor, sql_error};
 use quire_kit::threads;
 use quire_types::{
-    ArgumentMode, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionBody, FunctionDef, FunctionKind, FunctionType, FunctionVolatility, SqlType,
-    UserFunctions,
+    ArgumentMode, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionBody, FunctionDef, FunctionKind, FunctionType, FunctionVolatility, SchemaId,
+    SqlType, UserFunctions,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -109,14 +110,17 @@ pub(crate) struct UserFunction {
 }
 
 impl UserFunction {
-    /// Each function with a name that the planner asks for.
-    pub(crate) fn all(functions: &UserFunctions, calls: &Arc<Calls>) -> Vec<ScalarUDF> {
-        let called = functions.0.values().filter(|function| function.kind != FunctionKind::Procedure);
-        let of = |function: &Arc<FunctionDef>| {
-            let is_aggregate = |function: &FunctionDef| matches!(function.kind, FunctionKind::Aggregate(_));
-            let same = functions
-                .named(function.schema, &function.name)
-                .filter(|other| other.kind != FunctionKind::Procedure && is_aggregate(other) == is_aggregate(function));
+    /// Each function with a name that the planner asks for, but for those that it has of `known` just as they are.
+    pub(crate) fn all(functions: &UserFunctions, known: &UserFunctions, calls: &Arc<Calls>) -> Vec<ScalarUDF> {
+        let is_aggregate = |function: &FunctionDef| matches!(function.kind, FunctionKind::Aggregate(_));
+        let changed: HashSet<_> = not_among(functions, known).chain(not_among(known, functions)).map(called_by).collect();
+        // An aggregate is made of other functions.
+        let is_due = |function: &&Arc<FunctionDef>| is_aggregate(function) || changed.contains(&called_by(function));
+        let called: Vec<_> = functions.0.values().filter(|function| function.kind != FunctionKind::Procedure).filter(is_due).collect();
+        let mut namesakes: HashMap<_, Vec<_>> = HashMap::new();
+        called.iter().for_each(|function| namesakes.entry(called_by(function)).or_default().push(*function));
+        let of = |function| {
+            let same = namesakes[&called_by(function)].iter().copied().filter(|other| is_aggregate(other) == is_aggregate(function));
             let folding = Folding::of(function, functions);
             // The optimizer computes nothing of it beforehand, and nothing twice less often than it stands there.
             let runs = folding.as_ref().map_or(function, |folding| &folding.transition);
@@ -135,7 +139,7 @@ impl UserFunction {
                 signature: Signature::one_of(any, volatility),
             })
         };
-        called.map(of).collect()
+        called.into_iter().map(of).collect()
     }
 
     pub(crate) fn is_volatile(&self) -> bool {
@@ -168,6 +172,16 @@ impl UserFunction {
         let column = ColumnDef::new(ColumnId(0), "argument", ty);
         values::coerce(given.clone(), field, &column, &function.name, home).map_err(|error| sql_error(SqlError::from(error)))
     }
+}
+
+/// What functions have in common of which a call means one.
+fn called_by(function: &Arc<FunctionDef>) -> (SchemaId, &str) {
+    (function.schema, &function.name)
+}
+
+/// The functions that others do not have, or have otherwise.
+fn not_among<'f>(functions: &'f UserFunctions, others: &'f UserFunctions) -> impl Iterator<Item = &'f Arc<FunctionDef>> {
+    functions.0.values().filter(|function| others.0.get(&function.id).is_none_or(|other| !Arc::ptr_eq(other, function)))
 }
 
 /// The types of what a call gives, as far as they are known.

@@ -209,7 +209,7 @@ impl ScopeCell {
         }
         let Some(state) = self.state() else { return };
         let mut state = state.write();
-        for function in UserFunction::all(functions, &self.calls) {
+        for function in UserFunction::all(functions, &told, &self.calls) {
             // A name that is not there yet is none that is taken.
             state.register_udf(Arc::new(function)).ok();
         }

@@ -259,7 +259,16 @@ impl Transaction {
     /// READ COMMITTED: the next statement sees what has been committed since. 40001 when a table that the transaction has written to was
     /// altered: its rows were made for the old definition.
     pub(crate) fn refresh(&mut self, view: Arc<View>) -> Result<(), SqlError> {
-        let mut catalog = view.catalog.clone();
+        if !Arc::ptr_eq(&view.catalog, &self.view.catalog) {
+            self.catalog = self.defined_over(view.catalog.clone())?;
+        }
+        self.view = view;
+        self.at_hand = false;
+        Ok(())
+    }
+
+    /// What is defined, with the transaction's own changes.
+    fn defined_over(&self, mut catalog: Arc<Catalog>) -> Result<Arc<Catalog>, SqlError> {
         if !self.changes.is_empty() || self.catalog.schemas.contains_key(&TEMP_SCHEMA) {
             let own = Arc::make_mut(&mut catalog);
             self.changes.iter().for_each(|change| own.apply(change));
@@ -270,10 +279,7 @@ impl Transaction {
             let old = self.catalog.clone();
             return Err(outcome_error(&Outcome::SchemaConflict { table: *id }, |id| old.tables.get(&id).cloned()));
         }
-        self.catalog = catalog;
-        self.view = view;
-        self.at_hand = false;
-        Ok(())
+        Ok(catalog)
     }
 
     /// Likewise with a view that was at hand.
