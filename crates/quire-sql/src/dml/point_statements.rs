@@ -28,6 +28,7 @@ use crate::execution::guarded_operators::are_small;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::{query, row_expressions};
+use crate::syntax::ast::negated;
 use crate::syntax::column_names::name_columns;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
@@ -260,6 +261,9 @@ impl Literal {
             Expr::Nested(inner) => Literal::of(inner, ty),
             Expr::Cast { expr, data_type, .. } if sql_type(data_type).is_ok_and(|cast| cast == ty) => Literal::of(expr, ty),
             Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match Literal::of(expr, ty)? {
+                Literal::Text(digits) if is_number(ty) && matches!(**expr, Expr::Value(_)) && !digits.starts_with('-') => {
+                    Some(Literal::Text(negated(&digits)))
+                }
                 Literal::Text(digits) if is_number(ty) && !digits.starts_with('-') => Some(Literal::Text(format!("-{digits}"))),
                 _ => None,
             },

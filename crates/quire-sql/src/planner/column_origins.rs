@@ -76,16 +76,8 @@ pub(crate) fn text_of_union(plan: &LogicalPlan, column: usize) -> Option<SqlType
             let first = *types.first().filter(|first| matches!(first, SqlType::Text | SqlType::Varchar(_)))?;
             Some(if types.len() == union.inputs.len() && types.iter().all(|ty| *ty == first) { first } else { without_length(first) })
         }
-        LogicalPlan::Projection(projection) => {
-            let Expr::Column(named) = plain(projection.expr.get(column)?) else { return None };
-            text_of_union(&projection.input, projection.input.schema().maybe_index_of_column(named)?)
-        }
-        LogicalPlan::Sort(_)
-        | LogicalPlan::Limit(_)
-        | LogicalPlan::Filter(_)
-        | LogicalPlan::SubqueryAlias(_)
-        | LogicalPlan::Distinct(Distinct::All(_)) => text_of_union(plan.inputs().first()?, column),
-        _ => None,
+        LogicalPlan::Subquery(lateral) => text_of_union(&lateral.subquery, column),
+        _ => passed_on(plan, column).and_then(|(input, column)| text_of_union(input, column)),
     }
 }
 
@@ -161,21 +153,29 @@ fn stored_column(plan: &LogicalPlan, column: usize) -> Option<(&Arc<TableDef>, u
             let name = scan.projected_schema.fields().get(column)?.name();
             Some((&table.def, table.def.columns.iter().position(|column| column.name == *name)?))
         }
+        _ => passed_on(plan, column).and_then(|(input, column)| stored_column(input, column)),
+    }
+}
+
+/// The input whose column a node gives as it is, and the column's place there.
+fn passed_on(plan: &LogicalPlan, column: usize) -> Option<(&LogicalPlan, usize)> {
+    match plan {
         LogicalPlan::Projection(projection) => named_column(projection.expr.get(column)?, &projection.input),
         // Columns of the groups come first.
         LogicalPlan::Aggregate(aggregate) => match aggregate.group_expr.as_slice() {
             [Expr::GroupingSet(_)] => None,
             keys => named_column(keys.get(column)?, &aggregate.input),
         },
-        LogicalPlan::Join(join) => side_of(join, column).and_then(|(side, column)| stored_column(side, column)),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => named_column(distinct.select_expr.get(column)?, &distinct.input),
+        LogicalPlan::Join(join) => side_of(join, column),
         // What window functions give comes behind the columns of their input.
-        LogicalPlan::Window(_)
-        | LogicalPlan::Sort(_)
+        LogicalPlan::Window(window) => (column < window.input.schema().fields().len()).then_some((&window.input, column)),
+        LogicalPlan::Sort(_)
         | LogicalPlan::Limit(_)
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
-        | LogicalPlan::Distinct(_) => stored_column(plan.inputs().first()?, column),
-        guard if quire_optimizer::is_guard(guard) => stored_column(guard.inputs().first()?, column),
+        | LogicalPlan::Distinct(_) => Some((plan.inputs().first()?, column)),
+        guard if quire_optimizer::is_guard(guard) => Some((guard.inputs().first()?, column)),
         _ => None,
     }
 }
@@ -191,9 +191,9 @@ fn side_of(join: &Join, column: usize) -> Option<(&LogicalPlan, usize)> {
     }
 }
 
-fn named_column<'a>(expr: &Expr, input: &'a LogicalPlan) -> Option<(&'a Arc<TableDef>, usize)> {
+fn named_column<'a>(expr: &Expr, input: &'a LogicalPlan) -> Option<(&'a LogicalPlan, usize)> {
     match plain(expr) {
-        Expr::Column(named) => stored_column(input, input.schema().maybe_index_of_column(named)?),
+        Expr::Column(named) => Some((input, input.schema().maybe_index_of_column(named)?)),
         _ => None,
     }
 }

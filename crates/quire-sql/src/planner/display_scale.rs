@@ -2,7 +2,7 @@
 //!
 //! Numerics of columns are computed in 128 bits, with one scale for all rows. PostgreSQL chooses the scale row by row, for quotients,
 //! averages, and values of CASE and `coalesce`, and a product has all its digits. So what a query returns to its client is computed as
-//! numerics of any length where that may show; the same goes for a part of a date, which may be infinite. What the query only computes with
+//! numerics of any length where that may show, in texts and documents too; the same goes for a part of a date, which may be infinite. What the query only computes with
 //! stays as it is: conditions, join keys, sums.
 //!
 //! The plan's types are resolved by now. A cast, as opposed to a function, is DataFusion's own and only brings numbers to the common type
@@ -16,10 +16,12 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::logical_plan::{Projection, SubqueryAlias};
 use datafusion::logical_expr::{BinaryExpr, Case, Cast, Expr, LogicalPlan, Operator};
-use quire_functions::functions::{exact, operators};
-use quire_walk::Walk;
+use quire_functions::functions::{CAST, exact, operators};
+use quire_types::SqlType;
+use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::exact_operands::operator;
+use crate::planner::node_expressions::rewritten;
 use crate::planner::operands::operand_field;
 use crate::planner::type_coercion::CHOOSING;
 
@@ -27,16 +29,75 @@ use crate::planner::type_coercion::CHOOSING;
 const DIGITS_MAX: u8 = 38;
 /// Functions of a numeric whose result has other digits than it.
 const ROUNDING: [&str; 2] = ["round", "trunc"];
+/// Functions that make texts or documents of their arguments.
+const WRITING_OUT: [&str; 12] = [
+    "concat",
+    "concat_ws",
+    "format",
+    "quote_literal",
+    "quote_nullable",
+    "to_json",
+    "to_jsonb",
+    "json_build_array",
+    "json_build_object",
+    "jsonb_build_array",
+    "jsonb_build_object",
+    "quire_json_item",
+];
 
 /// The plan of a query whose rows a client is to see.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    of_columns(plan.transform_up_throughout(of_texts)?.data)
+}
+
+/// A node whose texts and documents are made of numerics with all their digits. Conditions are left as they are in UPDATE and DELETE.
+fn of_texts(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let may_write = |expr: &Expr| expr.exists(|expr| Ok(matches!(expr, Expr::ScalarFunction(call) if writes_out(call)))).unwrap_or(false);
+    let computed = match &node {
+        LogicalPlan::Projection(projection) => &projection.expr,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+        _ => return Ok(Transformed::no(node)),
+    };
+    if !computed.iter().any(may_write) {
+        return Ok(Transformed::no(node));
+    }
+    rewritten(node, |mut expr, inputs| {
+        let mut is_changed = false;
+        if let (Expr::ScalarFunction(call), [schema]) = (&mut expr, inputs)
+            && writes_out(call)
+        {
+            for arg in call.args.iter_mut().filter(|arg| is_numeric(arg, schema) && varies(arg, schema)) {
+                (*arg, is_changed) = (with_all_digits(arg, schema)?, true);
+            }
+        }
+        Ok(Transformed::new_transformed(expr, is_changed))
+    })
+}
+
+/// Whether what a call gives tells the digits of its arguments.
+fn writes_out(call: &ScalarFunction) -> bool {
+    match (call.func.name(), call.args.as_slice()) {
+        (CAST, [_, Expr::Literal(name, _)]) => {
+            matches!(
+                name.try_as_str().flatten().and_then(SqlType::parse_name),
+                Some(SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_))
+            )
+        }
+        (name, _) => WRITING_OUT.contains(&name),
+    }
+}
+
+/// The plan with all digits in the numerics that it gives.
+fn of_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
     match plan {
-        LogicalPlan::Sort(_) | LogicalPlan::Limit(_) => plan.map_children(|input| apply(input).map(Transformed::yes)).map(|plan| plan.data),
+        LogicalPlan::Sort(_) | LogicalPlan::Limit(_) => {
+            plan.map_children(|input| of_columns(input).map(Transformed::yes)).map(|plan| plan.data)
+        }
         LogicalPlan::SubqueryAlias(SubqueryAlias { input, alias, .. }) => {
-            SubqueryAlias::try_new(Arc::new(apply(Arc::unwrap_or_clone(input))?), alias).map(LogicalPlan::SubqueryAlias)
+            SubqueryAlias::try_new(Arc::new(of_columns(Arc::unwrap_or_clone(input))?), alias).map(LogicalPlan::SubqueryAlias)
         }
         LogicalPlan::Projection(Projection { expr, input, .. }) if expr.iter().all(is_column) => {
-            Projection::try_new(expr, Arc::new(apply(Arc::unwrap_or_clone(input))?)).map(LogicalPlan::Projection)
+            Projection::try_new(expr, Arc::new(of_columns(Arc::unwrap_or_clone(input))?)).map(LogicalPlan::Projection)
         }
         LogicalPlan::Projection(projection) => {
             let Projection { expr, input, .. } = &projection;

@@ -48,6 +48,9 @@ pub(super) const CALL: &str = "quire_apply";
 /// For more distinct sets of outer values a subquery is planned once for all of them.
 const PLANNED_RUNS: usize = 3;
 
+/// For so many patterns of NULLs among the outer values there is such a plan.
+const PATTERNS_MAX: usize = 64;
+
 /// Answers are forgotten between two batches when they are more than this.
 const ANSWERS_BYTES_MAX: usize = 4 << 20;
 
@@ -173,23 +176,33 @@ fn in_one_type([sought, among]: [&ArrayRef; 2], session: &SessionState) -> Resul
     Ok([as_compared(&convert(sought)?)?, as_compared(&convert(among)?)?])
 }
 
+fn without_nulls(values: &[ScalarValue]) -> Vec<ScalarValue> {
+    values.iter().filter(|value| !value.is_null()).cloned().collect()
+}
+
 /// What was found and planned for the rows so far. A join may give them a few at a time.
 #[derive(Default)]
 struct Kept {
     /// By the call's arguments; none of a subquery that gives something else each time.
     answers: HashMap<Vec<ScalarValue>, ScalarValue>,
     bytes: usize,
-    /// How often it has run.
-    asked: usize,
-    /// For any values but NULL, once that has been tried.
-    runs: Option<Option<SubqueryRuns>>,
+    /// By which of the outer values are NULL: a plan is for any values but that.
+    runs: HashMap<Vec<bool>, Runs>,
     /// By their values, of a subquery that runs again for the same ones.
     optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
 }
 
+/// Runs with NULLs in the same places.
+#[derive(Default)]
+struct Runs {
+    asked: usize,
+    /// The one plan for all of them, once that has been tried.
+    planned: Option<Option<SubqueryRuns>>,
+}
+
 impl fmt::Debug for Kept {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Kept").field("asked", &self.asked).finish_non_exhaustive()
+        f.debug_struct("Kept").field("answers", &self.answers.len()).finish_non_exhaustive()
     }
 }
 
@@ -345,7 +358,7 @@ impl Apply {
         analyzed(session, plan, &self.state)
     }
 
-    /// A plan for whatever values there are; `None` if there is none. What is wrong with the subquery, a run that is planned tells.
+    /// A plan for whatever values there are where these are not NULL; `None` if there is none. What is wrong with the subquery, a run that is planned tells.
     async fn runs(&self, session: &SessionState, outer: &[ScalarValue]) -> Option<SubqueryRuns> {
         // What tells types apart that are one to Arrow, kept operators do not know of a constant.
         let is_plain = |(field, _): &(FieldRef, Column)| match SqlType::of_field(field) {
@@ -355,10 +368,14 @@ impl Apply {
         if !outer_references(&self.plan).ok()?.iter().all(is_plain) {
             return None;
         }
-        let open = outer.iter().enumerate().map(|(number, value)| open_constant(format!("${number}"), value));
+        let mut numbers = 0..;
+        let open = outer.iter().map(|value| match value.is_null() {
+            true => Ok(Expr::Literal(value.clone(), None)),
+            false => open_constant(format!("${}", numbers.next().unwrap_or_default()), value),
+        });
         let open = open.collect::<Result<Vec<_>>>().ok()?;
         let plan = self.with_constants(session, open.into_iter()).ok()?;
-        match Box::pin(SubqueryRuns::of(plan, outer, session)).await {
+        match Box::pin(SubqueryRuns::of(plan, &without_nulls(outer), session)).await {
             Ok(runs) => runs,
             Err(error) => {
                 tracing::debug!(%error, "a subquery is planned for each run");
@@ -375,13 +392,15 @@ impl Apply {
         kept: &mut Kept,
         is_same_each_time: bool,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        kept.asked += 1;
-        if kept.asked > PLANNED_RUNS && !outer.iter().any(ScalarValue::is_null) {
-            if kept.runs.is_none() {
-                kept.runs = Some(self.runs(session, outer).await);
+        let nulls: Vec<bool> = outer.iter().map(ScalarValue::is_null).collect();
+        if kept.runs.len() < PATTERNS_MAX || kept.runs.contains_key(&nulls) {
+            let Runs { asked, planned } = kept.runs.entry(nulls).or_default();
+            *asked += 1;
+            if *asked > PLANNED_RUNS && planned.is_none() {
+                *planned = Some(self.runs(session, outer).await);
             }
-            if let Some(Some(runs)) = &kept.runs {
-                match runs.run(outer).await {
+            if let Some(Some(runs)) = planned {
+                match runs.run(&without_nulls(outer)).await {
                     Ok(Some(operators)) => return Ok(operators),
                     Ok(None) => {}
                     Err(error) if cancel::check().is_err() => return Err(error),

@@ -114,3 +114,9 @@ pub(crate) fn is_subquery(expr: &Expr) -> bool {
 pub(crate) fn is_default(expr: &Expr) -> bool {
     matches!(expr, Expr::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }
+
+/// A number as it is written behind a minus, with that. It is a numeric, whose zero has no sign, whatever it is read as.
+pub(crate) fn negated(digits: &str) -> String {
+    let mantissa = digits.split(['e', 'E']).next().unwrap_or(digits);
+    if mantissa.chars().all(|digit| matches!(digit, '0' | '.' | '_')) { digits.to_string() } else { format!("-{digits}") }
+}

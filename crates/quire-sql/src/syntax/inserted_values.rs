@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::{Expr, Parens, SetExpr, SetOperator, SetQuantifier, UnaryOperator, Value, Values};
 use quire_types::SqlType;
 
-use crate::syntax::ast::call;
+use crate::syntax::ast::{call, negated};
 use crate::syntax::casts::{cast_parts, typed_cast};
 use crate::syntax::expressions::taken;
 use crate::syntax::queries;
@@ -68,7 +68,8 @@ pub(crate) fn values_of_column(rows: &mut Values, position: usize, ty: SqlType) 
     for expr in rows.rows.iter_mut().filter_map(|row| row.get_mut(position)) {
         match literal(expr) {
             Some(Literal::Number) if all_literals && ty != SqlType::Bool && (exact || !expr.to_string().contains(['.', 'e', 'E'])) => {
-                *expr = Expr::Value(Value::SingleQuotedString(expr.to_string()).into());
+                let text = expr.to_string();
+                *expr = Expr::Value(Value::SingleQuotedString(text.strip_prefix('-').map(negated).unwrap_or(text)).into());
             }
             Some(Literal::Bool) if all_literals && ty == SqlType::Bool => {
                 *expr = Expr::Value(Value::SingleQuotedString(expr.to_string()).into());
