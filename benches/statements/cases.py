@@ -110,6 +110,9 @@ CASES = [
     Case("PREPARE one by one", 10_000, lambda n: [
         *(f"PREPARE p{i} AS SELECT count(*) FROM numbers WHERE grp = $1 AND id > {i}" for i in range(n)), "DEALLOCATE ALL"
     ], grows=False),
+    Case("CREATE FUNCTION in one query string", 200, lambda n: [
+        "BEGIN", listed(n, lambda i: f"CREATE FUNCTION f{i}() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN {i}; END'", ";"), "ROLLBACK"
+    ]),
     # --- many statements, many tables
     Case("\\d with 1,000 tables of 50 columns", 1000, one(lambda _: RELATIONS), grows=False),
     Case("their columns", 1000, one(lambda _: COLUMNS), grows=False),

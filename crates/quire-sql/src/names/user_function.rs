@@ -451,3 +451,26 @@ impl ScalarUDFImpl for TypedArgument {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quire_types::FunctionId;
+
+    use super::*;
+
+    #[test]
+    fn only_those_of_a_name_that_has_changed_are_made_anew() {
+        let function =
+            |id, name| Arc::new(FunctionDef::new(FunctionId(id), SchemaId(1), name, FunctionType::VOID, FunctionBody::Text(String::new())));
+        let (f, other_f, g) = (function(1, "f"), function(2, "f"), function(3, "g"));
+        let set = |functions: &[&Arc<FunctionDef>]| UserFunctions(functions.iter().map(|&one| (one.id, one.clone())).collect());
+        let made = |now: &[&Arc<FunctionDef>], known: &[&Arc<FunctionDef>]| -> Vec<String> {
+            UserFunction::all(&set(now), &set(known), &Arc::default()).iter().map(|made| made.name().to_string()).collect()
+        };
+        assert_eq!(made(&[&f, &g], &[]), [called_as(&f), called_as(&g)]);
+        assert!(made(&[&f, &g], &[&f, &g]).is_empty());
+        assert_eq!(made(&[&f, &other_f, &g], &[&f, &g]), [called_as(&f), called_as(&other_f)], "a namesake comes");
+        assert_eq!(made(&[&f, &g], &[&f, &other_f, &g]), [called_as(&f)], "and goes");
+        assert_eq!(made(&[&f, &function(3, "g")], &[&f, &g]), [called_as(&g)], "one is replaced");
+    }
+}
