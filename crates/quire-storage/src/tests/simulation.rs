@@ -40,12 +40,12 @@ const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
 const SLOW: Duration = Duration::from_millis(100);
 /// No client gives up before.
 const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
-/// What a group suffers from without a cure.
-const FAULTS: &[(Cure, &str)] = &[
-    (Cure::TimeForLargeEntries, "the group does not heal"),
-    (Cure::NoteBesideTheLog, "lacks what was acknowledged before"),
-    (Cure::Succession, "is full, and nobody commits"),
-    (Cure::Succession, "stops, and nobody commits"),
+/// What a group suffers from without a cure, and the seed to try first. A change of the nodes' messages may give a seed another story.
+const FAULTS: &[(Cure, &str, u64)] = &[
+    (Cure::TimeForLargeEntries, "the group does not heal", 16),
+    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 3),
+    (Cure::Succession, "is full, and nobody commits", 1),
+    (Cure::Succession, "stops, and nobody commits", 6),
 ];
 /// It is found in one of so many stories.
 const FOUND_WITHIN: u64 = 40;
@@ -96,12 +96,13 @@ fn seeds_that_found_something_find_nothing() {
 
 #[test]
 fn faults_are_found_again_without_their_cures() {
-    for (cure, fault) in FAULTS {
+    for (cure, fault, likely) in FAULTS {
         let is_found = |seed: &u64| {
             let found = catch_unwind(|| simulation::run(*seed, Box::pin(story::tell(Some(*cure))))).err();
             found.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|said| said.contains(fault)))
         };
-        let found = (1..=FOUND_WITHIN).find(is_found).unwrap_or_else(|| panic!("without {cure:?} nobody finds: {fault}"));
+        let mut seeds = std::iter::once(*likely).chain((1..=FOUND_WITHIN).filter(|seed| seed != likely));
+        let found = seeds.find(is_found).unwrap_or_else(|| panic!("without {cure:?} nobody finds: {fault}"));
         println!("without {cure:?}, seed {found} finds: {fault}");
         // With it, the same story has a good end.
         run(found);
