@@ -113,6 +113,15 @@ CASES = [
     Case("CREATE FUNCTION in one query string", 200, lambda n: [
         "BEGIN", listed(n, lambda i: f"CREATE FUNCTION f{i}() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN {i}; END'", ";"), "ROLLBACK"
     ]),
+    Case("a subquery over each row's array", 20_000, one(lambda n: (
+        f"SELECT sum((SELECT max(v) FROM unnest(ARRAY[id, grp, 3]) AS v WHERE v < 900)) FROM numbers WHERE id <= {n}"
+    ))),
+    Case("the last 3 rows of each group, by LATERAL", 100, one(lambda n: (
+        f"SELECT sum(id) FROM generate_series(1, {n}) AS g, LATERAL (SELECT id FROM numbers WHERE grp = g ORDER BY t DESC LIMIT 3) AS l"
+    )), grows=False),
+    Case("a median", 100_000, one(lambda n: (
+        f"SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY id % 10007) FROM numbers WHERE id <= {n}"
+    ))),
     # --- many statements, many tables
     Case("\\d with 1,000 tables of 50 columns", 1000, one(lambda _: RELATIONS), grows=False),
     Case("their columns", 1000, one(lambda _: COLUMNS), grows=False),

@@ -200,3 +200,6 @@ INSERT INTO m SELECT 11, {a} WHERE NOT EXISTS (SELECT FROM m WHERE id = 11 AND v
 INSERT INTO m SELECT 1, {a} ON CONFLICT DO NOTHING
 MERGE INTO m USING (SELECT 1 id) x ON x.id = m.id WHEN MATCHED AND m.v = {a} THEN UPDATE SET v = {b}
 SELECT id, array_position(array[{A}], v), v = ANY(array[{A}, {b}]) FROM m
+SELECT id, lag(v, 1, {a}) OVER (ORDER BY id) FROM m
+SELECT id, v IN (SELECT {A}) FROM m
+WITH RECURSIVE r(v, n) AS (SELECT {A}, 1 UNION ALL SELECT {B}, n + 1 FROM r WHERE n < 2) SELECT * FROM r

@@ -9,6 +9,9 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
             && difference.cause.starts_with("23505")
             && (sql.starts_with("UPDATE") || sql.starts_with("MERGE"))
     }),
+    ("arrays of different kinds of numbers are compared", |difference, _| {
+        difference.kind == Kind::Accepted && difference.cause.starts_with("42883 operator does not exist: integer @> smallint")
+    }),
     ("of two rows, each with an error of its own, either may be met first", |difference, _| {
         let of_rows = ["23502", "23505", "21000", "22001", "22003"];
         difference.kind == Kind::WrongCode && difference.cause.split(" for ").all(|code| of_rows.contains(&code))
@@ -60,8 +63,6 @@ const GAPS: &[(&str, &[&str])] = &[
     ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
     ("a subquery that reads the row around it and calls random() is planned for each row", &["no answer in time", "random()"]),
     ("so is a LATERAL that no join does and that selects the columns around it", &["no answer in time", "LATERAL"]),
-    ("lag of a smallint stays one beside an integer", &["wrong type: 21 for 23", "lag("]),
-    ("and so does lead", &["wrong type: 21 for 23", "lead("]),
     ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),
 ];
 
@@ -85,6 +86,7 @@ const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
             "mode(",
             "FROM (VALUES ({A}), (NULL)",
             "INTERSECT",
+            "lag(v, 1, {a})",
             "SELECT {a} UNION",
             "FUNCTION",
         ],
@@ -97,8 +99,8 @@ const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
     ),
     ("an oid that is computed is a bigint", &["oid"], &["to_jsonb("]),
     ("an array that is made of numerics with digits has the digits of the longest", &["numeric(8,2)"], &["array_append("]),
-    ("quote_literal takes a value as it is shown, not as it is cast", &["bool", "inet"], &["quote_literal("]),
-    ("no LIKE for bytes, no sum of times", &["bytea", "time"], &["LIKE", "sum("]),
+    ("quote_literal takes a value as it is shown, not as it is cast", &["inet"], &["quote_literal("]),
+    ("no LIKE for bytes", &["bytea"], &["LIKE"]),
     ("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("]),
     ("an array that is a parameter is of its own kind in VALUES", &["uuid[]", "mood[]"], &["(VALUES ({A}), "]),
     ("a parameter that is looked for among networks is an inet, and they are not", &["cidr"], &["{a} IN (v"]),

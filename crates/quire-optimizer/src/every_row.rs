@@ -27,6 +27,9 @@ macro_rules! has_one_input {
 #[macro_export]
 macro_rules! gives_every_row {
     () => {
+        $crate::gives_every_row!(|statistics| statistics);
+    };
+    ($told:expr) => {
         fn benefits_from_input_partitioning(&self) -> Vec<bool> {
             vec![false]
         }
@@ -44,7 +47,7 @@ macro_rules! gives_every_row {
             inputs: &[std::sync::Arc<datafusion::common::Statistics>],
             _: &datafusion::physical_plan::statistics::StatisticsArgs,
         ) -> datafusion::common::Result<std::sync::Arc<datafusion::common::Statistics>> {
-            Ok(inputs[0].clone())
+            Ok($told(inputs[0].clone()))
         }
     };
 }

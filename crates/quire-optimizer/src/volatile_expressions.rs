@@ -16,7 +16,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, DFSchema, DFSchemaRef, DataFusionError, Result};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, DataFusionError, Result, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, UserDefinedLogicalNode, UserDefinedLogicalNodeCore, Volatility};
@@ -244,7 +244,8 @@ impl ExecutionPlan for OnceExec {
         vec![self.copy_of.is_none()]
     }
 
-    crate::gives_every_row!();
+    // By an exact number of rows `count(*)` would be answered without a call.
+    crate::gives_every_row!(|statistics| Arc::new(Statistics::to_inexact(Arc::unwrap_or_clone(statistics))));
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         self.input.execute(partition, context)

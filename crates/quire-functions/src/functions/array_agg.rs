@@ -12,6 +12,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Emit
 use quire_types::SqlType;
 
 use super::array_making::stack;
+use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
 use super::native::sql_error;
 use crate::SqlError;
 use crate::values::{Arrays, Shape};
@@ -61,10 +62,13 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
-        self.function.state_fields(args)
+        gathered_in_order::state_fields(&args).map_or_else(|| self.function.state_fields(args), Ok)
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        if is_ordered(&args) {
+            return Ok(Box::new(Gathering { inner: Box::new(OneGroup::of(InOrder::new(&args, None)?)) }));
+        }
         Ok(Box::new(Gathering { inner: in_asked_order(&self.function, args)? }))
     }
 
@@ -73,20 +77,21 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        self.function.groups_accumulator_supported(args)
+        is_ordered(&args) || self.function.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(GatheringGroups { inner: self.function.create_groups_accumulator(args)? }))
+        let inner = if is_ordered(&args) { Box::new(InOrder::new(&args, None)?) } else { self.function.create_groups_accumulator(args)? };
+        Ok(Box::new(GatheringGroups { inner }))
     }
 
+    /// Its accumulators sort: nobody has to before them.
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        self.function.order_sensitivity()
+        AggregateOrderSensitivity::Beneficial
     }
 
-    fn with_beneficial_ordering(self: Arc<Self>, beneficial_ordering: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
-        let ordered = self.function.as_ref().clone().with_beneficial_ordering(beneficial_ordering)?;
-        Ok(ordered.map(|function| Arc::new(ArrayAgg { function: Arc::new(function) }) as Arc<dyn AggregateUDFImpl>))
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
     }
 
     fn reverse_expr(&self) -> ReversedUDAF {

@@ -52,6 +52,10 @@ pub(super) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
         let other = if is_exact(item) { other } else { item };
         return if other.is_floating() { Some(DataType::Float64) } else { other.is_numeric().then_some(DataType::LargeBinary) };
     }
+    if [item, other].iter().all(|ty| matches!(ty, DataType::Date32 | DataType::Timestamp(..))) {
+        let has_zone = [item, other].iter().any(|ty| matches!(ty, DataType::Timestamp(_, Some(_))));
+        return Some(if has_zone { SqlType::Timestamptz } else { SqlType::Timestamp }.arrow());
+    }
     let scale = |ty: &DataType| if let DataType::Decimal128(_, scale) = ty { *scale } else { 0 };
     if (is_decimal(item) || is_decimal(other)) && item.is_numeric() && other.is_numeric() && !item.is_floating() && !other.is_floating() {
         return Some(DataType::Decimal128(38, scale(item).max(scale(other))));

@@ -270,7 +270,7 @@ fn decoded(text: &str, format: &str) -> std::result::Result<Vec<u8>, SqlError> {
             let plain: String = text.chars().filter(|c| blanks(*c)).collect();
             STANDARD.decode(&plain).map_err(|e| match e {
                 base64::DecodeError::InvalidByte(at, _) => {
-                    let bad = plain[at..].chars().next().unwrap_or('=');
+                    let bad = plain[plain.floor_char_boundary(at)..].chars().next().unwrap_or('=');
                     SqlError::new("22023", format!("invalid symbol \"{bad}\" found while decoding base64 sequence"))
                 }
                 _ => SqlError::new("22023", "invalid base64 end sequence")

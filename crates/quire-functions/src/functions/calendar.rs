@@ -91,8 +91,13 @@ pub(super) struct Civil {
 
 impl Civil {
     pub(super) fn of(micros: i64) -> Civil {
-        let (year, month, day) = civil_from_days(micros.div_euclid(DAY));
-        Civil { year, month: month.into(), day: day.into(), time: micros.rem_euclid(DAY) }
+        Civil { time: micros.rem_euclid(DAY), ..Civil::of_day(micros.div_euclid(DAY)) }
+    }
+
+    /// Dates go on where moments end.
+    pub(super) fn of_day(days: i64) -> Civil {
+        let (year, month, day) = civil_from_days(days);
+        Civil { year, month: month.into(), day: day.into(), time: 0 }
     }
 
     pub(super) fn days(self) -> i64 {

@@ -5,11 +5,13 @@
 //! assigned to a column) has the positive NaN already, but may be -0, which prints as such. What is computed may be both.
 //!
 //! Numerics with all their digits are equal with different digits shown (1.5 and 1.50), which their bytes end in. Of those it is the one with the
-//! fewest. So it is with ranges of them.
+//! fewest. So it is with ranges and arrays of them.
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, LargeBinaryBuilder, ListArray, PrimitiveArray};
+use arrow::array::{
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, LargeBinaryBuilder, ListArray, PrimitiveArray, StructArray,
+};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
@@ -38,9 +40,14 @@ pub fn has_twins(ty: &DataType) -> bool {
     matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64) || shows_digits(ty)
 }
 
+/// Whether a part of a row is of such a type.
+pub fn has_twin_parts(ty: &DataType) -> bool {
+    matches!(ty, DataType::Struct(parts) if !is_range(ty) && parts.iter().any(|part| has_twins(part.data_type())))
+}
+
 /// Whether equal values of a type may be shown with different digits.
 pub fn shows_digits(ty: &DataType) -> bool {
-    is_exact(ty) || range_of_numbers(ty).is_some()
+    is_exact(ty) || range_of_numbers(ty).is_some() || matches!(ty, DataType::List(item) if is_exact(item.data_type()))
 }
 
 fn range_of_numbers(ty: &DataType) -> Option<SqlType> {
@@ -73,6 +80,14 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
                 }
             }
             Arc::new(out.finish())
+        }
+        DataType::List(item) if is_exact(item.data_type()) => {
+            let (item, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
+            Arc::new(ListArray::new(item, offsets, canonical_array(&items), nulls))
+        }
+        ty if has_twin_parts(ty) => {
+            let (fields, parts, nulls) = array.as_struct().clone().into_parts();
+            Arc::new(StructArray::new(fields, parts.iter().map(canonical_array).collect(), nulls))
         }
         ty => match range_of_numbers(ty).zip(range_bytes(array)) {
             Some((ty, bytes)) => {

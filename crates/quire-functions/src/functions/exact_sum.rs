@@ -1,4 +1,4 @@
-//! `sum`, of numerics with all their digits and of money as well. Of all other types it is the planner's own.
+//! `sum`, of numerics with all their digits and of money as well. Of all other types it is the planner's own, but for `checked_sums`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
     StatisticsArgs, TypeSignature,
 };
 
+use super::checked_sums::{self, may_overflow};
 use super::exact::is_exact;
 use super::money::{self, MONEY};
 use super::native::sql_error;
@@ -61,8 +62,11 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        match is_exact(args.return_field.data_type()) {
-            _ if *args.return_field.data_type() == MONEY => Ok(Box::new(money::Total::new(args.is_distinct))),
+        let ty = args.return_field.data_type();
+        match is_exact(ty) {
+            _ if *ty == MONEY => Ok(Box::new(money::Total::new(args.is_distinct))),
+            _ if may_overflow(ty) && args.is_distinct => Ok(Box::new(checked_sums::Different::new(ty))),
+            _ if may_overflow(ty) => Ok(Box::new(checked_sums::Total::new(ty))),
             true if args.is_distinct => Ok(Box::new(Different { values: HashSet::new(), bytes: 0 })),
             true => Ok(Box::new(Total { sum: None })),
             false => self.inner.accumulator(args),
@@ -88,11 +92,13 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        self.inner.create_groups_accumulator(args)
+        let ty = args.return_field.data_type();
+        if may_overflow(ty) { Ok(Box::new(checked_sums::Totals::new(ty))) } else { self.inner.create_groups_accumulator(args) }
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        if is_ours(args.return_field.data_type()) { self.accumulator(args) } else { self.inner.create_sliding_accumulator(args) }
+        let ty = args.return_field.data_type();
+        if is_ours(ty) || may_overflow(ty) { self.accumulator(args) } else { self.inner.create_sliding_accumulator(args) }
     }
 
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {

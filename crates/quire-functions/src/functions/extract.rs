@@ -276,7 +276,7 @@ fn of_date(named: Named, days: i32) -> Row<i128> {
     if is_infinite_date(days) {
         return Ok(of_infinity(named.unit, days > 0));
     }
-    match of_day(named.unit, Civil::of(i64::from(days) * DAY)) {
+    match of_day(named.unit, Civil::of_day(days.into())) {
         Some(value) => whole(value),
         None => whole(i64::from(days) * 86_400),
     }
@@ -376,7 +376,7 @@ fn truncate(named: Named, micros: i64, ty: &str) -> std::result::Result<i64, Sql
         Unit::Month => civil = Civil { day: 1, time: 0, ..civil },
         Unit::Week => {
             let monday = civil.days() - (civil.day_of_week() + 6) % 7;
-            civil = Civil::of(monday * DAY);
+            civil = Civil::of_day(monday);
         }
         Unit::Day => civil.time = 0,
         _ => return Err(unit_not_supported(named.text, ty)),

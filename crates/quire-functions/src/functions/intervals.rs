@@ -11,7 +11,7 @@ use super::native::{Native, plain, sql_error};
 use crate::SqlError;
 use crate::values::interval::{comparison_key, scale};
 
-const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
 pub(super) fn udfs() -> [ScalarUDF; 4] {
     let span_and_number = |given: &[DataType]| (given.len() == 2).then(|| vec![INTERVAL, DataType::Float64]);

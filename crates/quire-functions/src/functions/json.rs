@@ -1,7 +1,5 @@
 //! SQL's values as `json` and `jsonb`: one, an array or row, arguments in turn, and what aggregates gather.
 
-use std::sync::Arc;
-
 use arrow::array::{Array as _, ArrayRef, AsArray, StringViewArray, StructArray};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
@@ -157,7 +155,9 @@ pub(super) fn list_of_texts(array: &ArrayRef) -> Result<Vec<Option<Vec<Option<St
 /// With each item of the outermost dimension on a line of its own, where that is asked for.
 fn array_in_lines(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.arrays[0].data_type() else { return whole(call) };
-    let arrays = lists_as_json(&call.arrays[0], item, &in_json(call.home), |row| if call.truth(1).value(row) { ",\n " } else { "," })?;
+    let arrays = lists_as_json(&call.arrays[0], &item_field(&call.fields[0], item), &in_json(call.home), |row| {
+        if call.truth(1).value(row) { ",\n " } else { "," }
+    })?;
     made(call, arrays.into_iter().enumerate().map(|(row, array)| Ok(array.filter(|_| call.truth(1).is_valid(row)))))
 }
 
@@ -182,6 +182,11 @@ fn in_json<'a>(home: &Home<'a>) -> Home<'a> {
 /// A column's values as json; SQL's NULL stays NULL.
 fn column(call: &Call, i: usize) -> Result<Vec<Option<String>>> {
     as_json(&call.arrays[i], &call.fields[i], &in_json(call.home))
+}
+
+/// What the items are is noted of the array.
+fn item_field(array: &Field, item: &Field) -> Field {
+    SqlType::of_field(array).and_then(SqlType::element).map_or_else(|| item.clone(), |ty| ty.field("item", true))
 }
 
 /// Arrays, with that between the items of the outermost dimension.
@@ -250,10 +255,7 @@ fn as_json(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Vec<Optio
     }
     match array.data_type() {
         DataType::Null => return Ok(vec![None; array.len()]),
-        DataType::List(item) => {
-            let noted = SqlType::of_field(field).and_then(SqlType::element).map(|ty| Arc::new(ty.field("item", true)));
-            return lists_as_json(array, noted.as_ref().unwrap_or(item), home, |_| ",");
-        }
+        DataType::List(item) => return lists_as_json(array, &item_field(field, item), home, |_| ","),
         _ => {}
     }
     let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
@@ -271,8 +273,9 @@ fn as_json(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Vec<Optio
         // ISO 8601 has minutes in an offset.
         SqlType::Timestamptz => {
             let iso = text.replacen(' ', "T", 1);
-            let hours_only = iso.len() > 3 && matches!(iso.as_bytes()[iso.len() - 3], b'+' | b'-');
-            quoted(&if hours_only { format!("{iso}:00") } else { iso })
+            let (moment, era) = iso.split_at(iso.find(' ').unwrap_or(iso.len()));
+            let hours_only = moment.len() > 3 && matches!(moment.as_bytes()[moment.len() - 3], b'+' | b'-');
+            quoted(&if hours_only { format!("{moment}:00{era}") } else { iso })
         }
         _ => quoted(text),
     };

@@ -22,13 +22,14 @@ mod cast;
 pub use cast::{CAST, cast_scalar, udf as cast_udf, written_scale};
 
 mod canonical;
-pub use canonical::{CANONICAL, as_compared, canonical, canonical_array, has_twins, shows_digits};
+pub use canonical::{CANONICAL, as_compared, canonical, canonical_array, has_twin_parts, has_twins, shows_digits};
 
 mod arithmetic;
 pub use arithmetic::common;
 
 mod exact;
 pub use exact::{equal_to, exact, exact_array, exact_key, is_exact};
+mod checked_sums;
 mod exact_sum;
 pub use exact_sum::sum;
 
@@ -36,6 +37,8 @@ mod unary_signs;
 
 mod intervals;
 pub use intervals::interval_length;
+mod interval_sums;
+pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
 
 mod column_builders;
 mod overloads;
@@ -129,7 +132,7 @@ pub use records::{PART_TEXT, SET_ATTRIBUTE, attribute, is_null_row, is_whole_row
 mod rows;
 pub use rows::{PART, ROW, TYPED_ROW, first_row, only_value, present};
 mod term;
-pub use term::{DOMAIN, TERM};
+pub use term::{DOMAIN, FIRST_TERM, NEXT_TERM, TERM, term, with_all_digits};
 
 mod float_extremes;
 pub use float_extremes::float_extreme;
@@ -138,6 +141,7 @@ mod aggregates;
 pub use aggregates::OF_REALS;
 mod bits;
 mod coalesce;
+mod gathered_in_order;
 mod geometry;
 mod macaddr;
 mod string_agg;
@@ -267,6 +271,7 @@ pub fn operators() -> Vec<ScalarUDF> {
         .chain(unary_signs::udfs())
         .chain(math::operators())
         .chain(intervals::udfs())
+        .chain(interval_sums::udfs())
         .chain(extract::operators())
         .chain([enums::place(), citext::key_function()])
         .chain(hstore::udfs())

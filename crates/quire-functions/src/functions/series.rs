@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int32Array, Int64Array, LargeBinaryBuilder, ListArray, TimestampMicrosecondArray};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
+use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field, IntervalMonthDayNano, Schema, SchemaRef, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
@@ -153,8 +154,8 @@ fn listing(takes: &'static [Kind]) -> Form {
 
 fn lists(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.returns.data_type() else { return Err(sql_error(SqlError::internal("a series is a list"))) };
-    let mut all = vec![];
-    let mut lengths = vec![];
+    let (mut all, mut count) = (vec![], 0);
+    let (mut made, mut lengths) = (vec![], vec![]);
     for row in 0..call.rows {
         let scalars = call.arrays.iter().map(|a| ScalarValue::try_from_array(a, row)).collect::<Result<Vec<_>>>()?;
         let mut series = series_of(&scalars, item.data_type(), call.zone)?;
@@ -164,15 +165,21 @@ fn lists(call: &Call) -> Result<ArrayRef> {
             let values = series.take(VALUES_AT_ONCE).map_err(sql_error)?;
             call.room.take(values.len() * VALUE_BYTES).map_err(sql_error)?;
             goes_on = values.len() == VALUES_AT_ONCE;
+            count += values.len();
             all.extend(values);
-            if all.len() > ITEMS_MAX {
+            if count > ITEMS_MAX {
                 let error = SqlError::new("54000", format!("a series in a select list has at most {ITEMS_MAX} rows"));
                 return Err(sql_error(error.with_hint("Call generate_series in FROM.")));
             }
         }
         lengths.push(all.len() - before);
+        // Each series of numerics counts in digits of its own.
+        if is_exact(item.data_type()) {
+            made.push(series.array(std::mem::take(&mut all))?);
+        }
     }
-    let values = Series::empty(item.data_type().clone()).array(all)?;
+    made.push(Series::empty(item.data_type().clone()).array(all)?);
+    let values = concat(&made.iter().map(AsRef::as_ref).collect::<Vec<_>>())?;
     // An empty list makes no rows, where NULL would make none either.
     let valid = NullBuffer::new_valid(lengths.len());
     Ok(Arc::new(ListArray::try_new(item.clone(), OffsetBuffer::from_lengths(lengths), values, Some(valid))?))

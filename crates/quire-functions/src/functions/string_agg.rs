@@ -16,6 +16,7 @@ use datafusion::physical_expr::expressions::Literal;
 use quire_types::SqlType;
 
 use super::array_agg::in_asked_order;
+use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
 use super::native::sql_error;
 use super::result_limits::requested;
 use crate::SqlError;
@@ -58,26 +59,37 @@ impl AggregateUDFImpl for Bounded {
         if is_bytes(args.return_field.data_type()) {
             return Ok(vec![Field::new(format!("{}[bytes]", args.name), DataType::BinaryView, true).into()]);
         }
-        self.function.state_fields(args)
+        gathered_in_order::state_fields(&args).map_or_else(|| self.function.state_fields(args), Ok)
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if is_bytes(args.return_field.data_type()) {
             return Ok(Box::new(JoinedBytes::of(&args)?));
         }
+        if is_ordered(&args) {
+            return Ok(Box::new(OneGroup::of(in_order(&args)?)));
+        }
         Ok(Box::new(BoundedText { inner: in_asked_order(&self.function, args)? }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        !is_bytes(args.return_field.data_type()) && self.function.groups_accumulator_supported(args)
+        !is_bytes(args.return_field.data_type()) && (is_ordered(&args) || self.function.groups_accumulator_supported(args))
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        if is_ordered(&args) {
+            return Ok(Box::new(in_order(&args)?));
+        }
         Ok(Box::new(BoundedTexts { inner: self.function.create_groups_accumulator(args)? }))
     }
 
+    /// Its accumulators sort: nobody has to before them.
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        self.function.order_sensitivity()
+        AggregateOrderSensitivity::Beneficial
+    }
+
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
     }
 
     fn reverse_expr(&self) -> ReversedUDAF {
@@ -86,6 +98,13 @@ impl AggregateUDFImpl for Bounded {
             other => other,
         }
     }
+}
+
+/// With a constant between the texts: other calls are planned as lists.
+fn in_order(args: &AccumulatorArgs) -> Result<InOrder> {
+    let between = args.exprs.get(1).and_then(|between| between.downcast_ref::<Literal>());
+    let between = between.ok_or_else(|| sql_error(SqlError::unsupported("this delimiter of string_agg")))?;
+    InOrder::new(args, Some(between.value().try_as_str().flatten().unwrap_or_default().to_string()))
 }
 
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use quire_types::{FIELD_SQL_TYPE, SqlType};
 
 use super::arrays::arrays_of;
 use super::cast::is_noted;
+use super::exact::is_exact;
 use super::native::{Call, plain, shown_type, sql_error};
 use super::overloads::{Function, Gives, Kind, variadic};
 use super::{cast, hstore, json_parts};
@@ -66,15 +67,23 @@ impl ExprPlanner for Subscripts {
             ),
             (Some(call), _) => {
                 let function = if call.func.name() == SLICES { slice() } else { item() };
-                PlannerResult::Planned(function.call(std::iter::once(expr).chain(call.args).collect()))
+                PlannerResult::Planned(
+                    function.call(std::iter::once(expr).chain(call.args.into_iter().map(|key| whole(key, schema))).collect()),
+                )
             }
             (None, field_access) if is_jsonb => PlannerResult::Planned(jsonb_item(expr, field_access, schema)?),
             (None, GetFieldAccess::ListIndex { key }) if !(is_picked && is_position(&key)) => {
-                PlannerResult::Planned(item().call(vec![expr, *key]))
+                PlannerResult::Planned(item().call(vec![expr, whole(*key, schema)]))
             }
             (None, field_access) => PlannerResult::Original(RawFieldAccessExpr { field_access, expr }),
         })
     }
+}
+
+/// A subscript is rounded as a number that is put into a column of integers: `names[ceil(random() * 3)]`.
+fn whole(key: Expr, schema: &DFSchema) -> Expr {
+    let has_fraction = key.get_type(schema).is_ok_and(|ty| ty.is_numeric() && !ty.is_integer() || is_exact(&ty));
+    if has_fraction { cast::udf().call(vec![key, lit(SqlType::Int4.name())]) } else { key }
 }
 
 fn no_slices() -> DataFusionError {

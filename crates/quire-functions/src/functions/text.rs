@@ -228,11 +228,11 @@ pub(super) fn outputs(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Resul
 
 fn quotes() -> Vec<ScalarUDF> {
     let literal = |call: &Call| {
-        let texts_ = outputs(&call.arrays[0], &call.fields[0], call.home)?;
+        let texts_ = as_cast(call)?;
         call.texts(each1(&texts_, |text| Ok(Some(quoted_literal(text)))))
     };
     let nullable = |call: &Call| {
-        let texts_ = outputs(&call.arrays[0], &call.fields[0], call.home)?;
+        let texts_ = as_cast(call)?;
         call.texts(texts_.iter().map(|text| Ok(Some(text.map_or_else(|| "NULL".to_string(), quoted_literal)))))
     };
     vec![
@@ -252,6 +252,14 @@ fn quotes() -> Vec<ScalarUDF> {
             vec![form(&[Text], Gives::Is(Text), format_rows), variadic(&[Text, Any], Gives::Is(Text), format_rows)],
         ),
     ]
+}
+
+/// The first argument as its cast to text has it, where a truth is a whole word.
+fn as_cast(call: &Call) -> Result<StringViewArray> {
+    match call.arrays[0].as_boolean_opt() {
+        Some(truths) => Ok(truths.iter().map(|truth| truth.map(|truth| truth.to_string())).collect()),
+        None => outputs(&call.arrays[0], &call.fields[0], call.home),
+    }
 }
 
 fn format_rows(call: &Call) -> Result<ArrayRef> {

@@ -177,7 +177,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> 
         }
         (Family::Number, Family::Number) => number(array, to, &mismatch),
         (Family::Date, Family::Timestamp) => {
-            let local = midnights(array).ok_or_else(range)?;
+            let local = midnights(array).ok_or_else(|| ValueError::new("22008", "date out of range for timestamp"))?;
             if to == SqlType::Timestamp { Ok(local) } else { shift(&local, to, |v| local_to_utc(v, zone)).ok_or_else(unknown_zone) }
         }
         (Family::Timestamp, Family::Timestamp) if to == SqlType::Timestamptz => {

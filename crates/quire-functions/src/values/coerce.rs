@@ -77,6 +77,8 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ho
         SqlType::Float8 if is_number(array.data_type()) => {
             strict(&array, &wanted).map(with_one_nan).map_err(|_| ValueError::number_out_of_range(to.ty))
         }
+        // By its decimal digits: 1.005 is less than that in binary.
+        SqlType::Numeric { .. } if matches!(array.data_type(), DataType::Float32 | DataType::Float64) => cast_to(&array, from, to.ty, home),
         SqlType::Numeric { precision, scale } if is_number(array.data_type()) => {
             strict(&array, &wanted).map_err(|_| ValueError::numeric_overflow(precision, scale))
         }

@@ -37,20 +37,23 @@ pub(crate) fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
     IntervalMonthDayNano::new(months as i32, days as i32, ((micros - months * month - days * DAY) * 1000) as i64)
 }
 
-/// The interval with each of its parts multiplied or divided: what is left of months becomes days, what is left of days becomes time, as in
-/// PostgreSQL's `interval_mul` and `interval_div`. `None` when out of range.
+/// The interval with each of its parts multiplied or divided. `None` when out of range.
 pub(crate) fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
+    of_scaled_parts(scaled(f64::from(value.months)), scaled(f64::from(value.days)), scaled((value.nanoseconds / 1000) as f64))
+}
+
+/// What is left of months becomes days, what is left of days becomes time, as in PostgreSQL's `interval_mul` and `interval_div`.
+pub(crate) fn of_scaled_parts(months: f64, days: f64, micros: f64) -> Option<IntervalMonthDayNano> {
     const DAY_SECONDS: f64 = 86_400.0;
     let whole = |v: f64| (-2_147_483_648.0..2_147_483_648.0).contains(&v).then(|| v.trunc() as i32);
     // What comes out whole but for the last bits of a float is whole.
     let settled = |v: f64| (v * 1e6).round_ties_even() / 1e6;
-    let (months, days) = (scaled(f64::from(value.months)), scaled(f64::from(value.days)));
     let (whole_months, whole_days) = (whole(months)?, whole(days)?);
     let month_days = settled((months - f64::from(whole_months)) * 30.0);
     let spilled = whole(month_days)?;
     let seconds = settled((days - f64::from(whole_days) + month_days - f64::from(spilled)) * DAY_SECONDS);
     let carried = whole(seconds / DAY_SECONDS)?;
-    let micros = scaled((value.nanoseconds / 1000) as f64) + (seconds - f64::from(carried) * DAY_SECONDS) * 1e6;
+    let micros = micros + (seconds - f64::from(carried) * DAY_SECONDS) * 1e6;
     let micros = micros.round_ties_even();
     if !micros.is_finite() || micros.abs() > 9.2e15 {
         return None;

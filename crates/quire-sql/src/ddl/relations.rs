@@ -13,6 +13,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids;
+use crate::base::result::OutputColumn;
 use crate::ddl::composite_types::check_column_type;
 use crate::ddl::{plain_table, table_builder, views};
 use crate::dml::response::Response;
@@ -24,6 +25,18 @@ use crate::syntax::access::RoleName;
 use crate::syntax::identifiers::{fold, split};
 use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::check_references;
+
+const TABLE_AS: &str = "CREATE TABLE AS";
+
+/// The type of a query's column in a table that gets other values later: a computed numeric has the digits of its own values only.
+fn type_for_changes(column: &OutputColumn) -> SqlType {
+    let is_computed = |ty: SqlType| column.table_oid == 0 && matches!(ty, SqlType::Numeric { precision: 38, .. });
+    match column.ty.stored() {
+        ty if is_computed(ty) => SqlType::NUMERIC,
+        ty if ty.element().is_some_and(is_computed) => SqlType::NUMERIC.array(),
+        ty => ty,
+    }
+}
 
 impl StatementContext {
     pub(crate) async fn create_table(&mut self, create: CreateTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
@@ -105,7 +118,7 @@ impl StatementContext {
     ) -> Result<Response, SqlError> {
         let Some(source) = create.query else { return Err(SqlError::internal("CREATE TABLE AS without a query")) };
         let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-        let (table, rows) = self.table_of_query(Statement::Query(source), &names, schema, name, "CREATE TABLE AS", transaction).await?;
+        let (table, rows) = self.table_of_query(Statement::Query(source), &names, schema, name, TABLE_AS, transaction).await?;
         if let (TEMP_SCHEMA, Some(on_commit)) = (schema, create.on_commit) {
             transaction.on_commit(table.id, on_commit);
         }
@@ -126,7 +139,7 @@ impl StatementContext {
         let mut columns = Vec::with_capacity(query.columns.len());
         for (i, column) in query.columns.iter().enumerate() {
             let name = names.get(i).unwrap_or(&column.name).clone();
-            columns.push((name, column.ty.stored()));
+            columns.push((name, if what == TABLE_AS { type_for_changes(column) } else { column.ty.stored() }));
         }
         let def = plain_table::plain_table(schema, name, columns)?;
         let id = def.id;

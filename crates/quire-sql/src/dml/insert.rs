@@ -30,6 +30,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::has_subquery;
 use crate::syntax::inserted_values::{each_by_itself, of_one_type, rows_as_selects, values_of_column};
 use crate::syntax::overriding;
+use crate::syntax::set_returning::makes_rows;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -110,7 +111,8 @@ impl StatementContext {
         if let SetExpr::Values(rows) = source.body.as_mut() {
             let types = || targets.iter().map(|&target| shown.columns[target].ty).enumerate();
             types().for_each(|(position, ty)| each_by_itself(rows, position, ty));
-            if rows.rows.iter().any(|row| row.iter().any(has_subquery)) {
+            let makes_more = matches!(rows.rows.as_slice(), [row] if row.iter().any(makes_rows));
+            if makes_more || rows.rows.iter().any(|row| row.iter().any(has_subquery)) {
                 *source.body = rows_as_selects(rows);
             } else {
                 types().for_each(|(position, ty)| of_one_type(rows, position, ty));

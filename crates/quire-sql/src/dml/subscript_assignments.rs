@@ -81,7 +81,10 @@ pub(crate) fn changed(ty: SqlType, kind: &str, given: Vec<Expr>, before: Expr) -
         (SqlType::Array(_), _) => {
             let (mut places, mut arguments) = (given, vec![before]);
             arguments.extend(places.pop());
+            // Before the bounds of slices stands which of them are given.
+            let numbers = places.split_off(usize::from(kind == SLICE).min(places.len()));
             arguments.extend(places);
+            arguments.extend(numbers.into_iter().map(|number| cast_to(number, SqlType::Int4)));
             call(if kind == PART { SET_ITEM } else { SET_SLICE }, arguments)
         }
         _ => {

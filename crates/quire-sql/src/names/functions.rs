@@ -220,6 +220,12 @@ pub(crate) fn actual_type(declared: FunctionType, function: &FunctionDef, given:
         _ => one,
     };
     let element = of_its_kind.filter_map(of_argument).reduce(wider).unwrap_or(SqlType::Text);
+    // The digits or the length of one argument are not those of the others, nor of the result.
+    let element = match element {
+        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
+        SqlType::Varchar(_) => SqlType::Varchar(None),
+        other => other,
+    };
     if is_any_array(declared) { element.array() } else { element }
 }
 

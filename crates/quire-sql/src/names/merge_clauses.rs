@@ -109,6 +109,17 @@ struct Unseen<'a> {
 impl VisitorMut for Unseen<'_> {
     type Break = Box<SqlError>;
 
+    /// ORDER BY sees the relations of its select.
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        self.inner.push(query.body.as_select().map(relation_names).unwrap_or_default());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Self::Break> {
+        self.inner.pop();
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
         self.inner.push(relation_names(select));
         ControlFlow::Continue(())

@@ -53,12 +53,13 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// A node whose texts and documents are made of numerics with all their digits. Conditions are left as they are in UPDATE and DELETE.
 fn of_texts(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let may_write = |expr: &Expr| expr.exists(|expr| Ok(matches!(expr, Expr::ScalarFunction(call) if writes_out(call)))).unwrap_or(false);
-    let computed = match &node {
-        LogicalPlan::Projection(projection) => &projection.expr,
-        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
-        _ => return Ok(Transformed::no(node)),
+    let writes = match &node {
+        LogicalPlan::Projection(projection) => projection.expr.iter().any(may_write),
+        LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(may_write),
+        LogicalPlan::Window(window) => window.window_expr.iter().any(may_write),
+        _ => false,
     };
-    if !computed.iter().any(may_write) {
+    if !writes {
         return Ok(Transformed::no(node));
     }
     rewritten(node, |mut expr, inputs| {

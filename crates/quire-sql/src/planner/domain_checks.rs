@@ -17,7 +17,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::physical_expr::PhysicalExpr;
-use quire_functions::functions::{CAST, DOMAIN, InTypes, SET_ATTRIBUTE, home_of, sql_error};
+use quire_functions::functions::{CAST, DOMAIN, InTypes, SET_ATTRIBUTE, exact_array, home_of, is_exact, sql_error};
 use quire_functions::values::{self, Shape};
 use quire_types::{AttributeDef, SqlType, TypeDef, TypeId, UserTypes};
 use quire_walk::PlanWalk;
@@ -96,7 +96,10 @@ impl DomainChecks {
                 continue;
             };
             let internal = |error: arrow::error::ArrowError| SqlError::internal(error.to_string());
-            let values = arrow::compute::cast(values, self.schema.field(0).data_type()).map_err(internal)?;
+            let wanted = self.schema.field(0).data_type();
+            // A numeric of any length may have been computed in 128 bits.
+            let numbers = is_exact(wanted).then(|| exact_array(values)).flatten();
+            let values = numbers.map_or_else(|| arrow::compute::cast(values, wanted), Ok).map_err(internal)?;
             let rows = RecordBatch::try_new(self.schema.clone(), vec![values]).map_err(internal)?;
             let truth = expr.evaluate(&rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
             let truth = truth.as_boolean_opt().ok_or_else(|| SqlError::internal("a CHECK gives no boolean"))?;

@@ -16,7 +16,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SortExpr, lit, when,
 };
-use quire_functions::functions::{CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twins, shows_digits};
+use quire_functions::functions::{CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twin_parts, has_twins, shows_digits};
 use quire_optimizer::{contains_node, varies};
 use quire_walk::{PlanWalk, Walk};
 
@@ -89,7 +89,7 @@ fn one(expr: Expr) -> Expr {
     match &expr {
         Expr::Literal(ScalarValue::Float64(Some(value)), _) => lit(if value.is_nan() { f64::NAN } else { value + 0.0 }),
         Expr::Literal(ScalarValue::Float32(Some(value)), _) => lit(if value.is_nan() { f32::NAN } else { value + 0.0 }),
-        Expr::Literal(value @ (ScalarValue::LargeBinary(Some(_)) | ScalarValue::Struct(_)), _) => {
+        Expr::Literal(value @ (ScalarValue::LargeBinary(Some(_)) | ScalarValue::Struct(_) | ScalarValue::List(_)), _) => {
             let one = value.to_array().and_then(|value| ScalarValue::try_from_array(&canonical_array(&value), 0));
             one.map_or(expr, |one| Expr::Literal(one, None))
         }
@@ -173,7 +173,7 @@ fn beside_constant(column: Box<Expr>, op: Operator, value: ScalarValue) -> Expr 
     if let ScalarValue::LargeBinary(Some(value)) = &value {
         return beside_numeric(column, op, value);
     }
-    if matches!(value, ScalarValue::Struct(_)) {
+    if matches!(value, ScalarValue::Struct(_) | ScalarValue::List(_)) {
         return Expr::BinaryExpr(BinaryExpr::new(Box::new(one(*column)), op, Box::new(one(Expr::Literal(value, None)))));
     }
     let positive = one(Expr::Literal(value, None));
@@ -260,7 +260,10 @@ fn keyed(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             Ok(Transformed::new_transformed(LogicalPlan::Sort(sort), is_changed))
         }
         LogicalPlan::Window(_) => SORT_KEY.windows(node),
-        LogicalPlan::Aggregate(aggregate) => grouped(with_extremes(aggregate)?),
+        LogicalPlan::Aggregate(aggregate) => {
+            let Transformed { data, transformed, .. } = with_ties(with_extremes(aggregate)?);
+            grouped(data).map(|node| Transformed::new_transformed(node.data, node.transformed || transformed))
+        }
         other => Ok(Transformed::no(other)),
     }
 }
@@ -283,6 +286,22 @@ fn with_extremes(mut aggregate: Aggregate) -> Result<Aggregate> {
     Ok(aggregate)
 }
 
+/// Aggregates with several keys to order by, of which a later one decides between equal values of one before. DISTINCT ON is such, too.
+fn with_ties(mut aggregate: Aggregate) -> Transformed<Aggregate> {
+    let names = NamePreserver::new_for_projection();
+    let mut is_changed = false;
+    for function in &mut aggregate.aggr_expr {
+        if let Expr::AggregateFunction(mut call) = function.clone().unalias()
+            && !call.params.distinct
+            && call.params.order_by.len() > 1
+            && SORT_KEY.order(&mut call.params.order_by, aggregate.input.schema())
+        {
+            (*function, is_changed) = (names.save(function).restore(Expr::AggregateFunction(call)), true);
+        }
+    }
+    Transformed::new_transformed(aggregate, is_changed)
+}
+
 fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     let schema = aggregate.input.schema().clone();
     let is_key = |expr: &Expr| is_float(expr, &schema);
@@ -290,7 +309,10 @@ fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
         return of_sets(aggregate);
     }
     let is_distinct = |expr: &Expr| match expr.clone().unalias() {
-        Expr::AggregateFunction(call) => call.params.distinct && call.params.args.iter().any(is_key),
+        Expr::AggregateFunction(call) if call.params.distinct => {
+            let is_row = |arg: &Expr| call.func.name() == "count" && arg.get_type(&schema).is_ok_and(|ty| has_twin_parts(&ty));
+            call.params.args.iter().any(|arg| is_key(arg) || is_row(arg))
+        }
         _ => false,
     };
     if !aggregate.group_expr.iter().any(is_key) && !aggregate.aggr_expr.iter().any(is_distinct) {

@@ -6,10 +6,12 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::InSubquery;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use quire_functions::functions::is_exact;
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::PlanWalk;
 
@@ -43,5 +45,7 @@ fn is_nameless(expr: &Expr) -> bool {
     let plan = subquery.subquery.as_ref();
     // A cast, as of `row_number()`, is called as its column is.
     let is_made_last = matches!(plan, LogicalPlan::Projection(list) if !matches!(list.expr.first(), Some(Expr::Column(_) | Expr::Cast(_))));
-    !is_made_last && plan.schema().iter().next().is_some_and(|(relation, _)| relation.is_none())
+    // Above a number there may come a step that gives it the type of what is looked for.
+    let may_change = |ty: &DataType| ty.is_numeric() || is_exact(ty);
+    plan.schema().iter().next().is_some_and(|(relation, field)| relation.is_none() && (!is_made_last || may_change(field.data_type())))
 }

@@ -51,6 +51,7 @@ impl Row<'_> {
             LogicalPlan::Projection(projection) => &projection.input,
             LogicalPlan::SubqueryAlias(named) => &named.input,
             LogicalPlan::Unnest(unnest) => &unnest.input,
+            LogicalPlan::Filter(filter) => &filter.input,
             _ => return Ok(None),
         };
         let Some(rows) = self.beside(input)? else { return Ok(None) };
@@ -59,6 +60,7 @@ impl Row<'_> {
             return rows.unnest_columns_with_options(unnest.exec_columns.clone(), unnest.options.clone())?.build().map(Some);
         }
         let values = match plan {
+            LogicalPlan::Filter(filter) => return rows.filter(self.of_row(filter.predicate.clone())?)?.build().map(Some),
             LogicalPlan::Projection(projection) => projection.expr.clone(),
             _ => input.schema().columns().into_iter().map(Expr::Column).collect(),
         };

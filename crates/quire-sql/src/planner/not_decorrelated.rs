@@ -17,7 +17,7 @@ use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Joi
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
 use quire_functions::functions::sql_error;
-use quire_optimizer::{contains_node, has_expression};
+use quire_optimizer::{contains_node, has_expression, varies};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
@@ -189,8 +189,15 @@ fn gathers_varying(plan: &LogicalPlan) -> bool {
 fn is_lateral_misread(join: &Join) -> bool {
     lateral_subquery(join).is_some_and(|(subquery, _)| {
         let outer = join.left.schema();
-        is_value_misread(subquery, outer) || is_correlated(subquery, outer) && makes_more_of_one_row(&subquery.subquery)
+        let plan = &subquery.subquery;
+        is_value_misread(subquery, outer) || is_correlated(subquery, outer) && (makes_more_of_one_row(plan) || selects_varying(plan))
     })
+}
+
+/// Whether rows that depend on the row around get values that differ from call to call. The planner's join would make those before it, once.
+fn selects_varying(plan: &LogicalPlan) -> bool {
+    let is_one = |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(varies) && !list.input.all_out_ref_exprs().is_empty());
+    plan.exists(|node| Ok(is_one(node))).unwrap_or(true)
 }
 
 /// Whether an aggregate without GROUP BY has more above it than a select list that reads it. For a row that finds nothing, the planner's join

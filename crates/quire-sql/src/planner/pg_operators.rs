@@ -25,12 +25,13 @@ use crate::planner::constant_types::quotient_operands;
 use crate::planner::operands::{
     Kind, Planned, Side, is_of_session, is_untyped, no_choice, no_operator, of_type, operand_field, operator_of, parameter, roomy, typed,
 };
+use crate::planner::time_zone_casts::DAY_MICROS;
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
     type_coercion, unnested_arrays, untyped_literals, window_counts, window_keys,
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
-use crate::syntax::type_operators::{CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
+use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
 use crate::values::{Home, MARKED_MIN};
 
 /// Aggregates whose result depends on the order of rows.
@@ -80,9 +81,15 @@ impl ExprPlanner for PgOperators {
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == ITEMS) {
             return Ok(PlannerResult::Planned(unnested_arrays::typed_call(left, schema)));
         }
-        if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == SUMMED) {
-            let is_real = operand_field(&left, schema).is_ok_and(|field| *field.data_type() == DataType::Float32);
-            return Ok(PlannerResult::Planned(if is_real { self.call(functions::OF_REALS, vec![left]) } else { left }));
+        if let BinaryOperator::PGCustomBinaryOperator(name) = &op
+            && (*name == SUMMED || *name == AVERAGED)
+        {
+            return Ok(PlannerResult::Planned(match operand_field(&left, schema).as_ref().map(|field| field.data_type()) {
+                Ok(DataType::Float32) if *name == SUMMED => self.call(functions::OF_REALS, vec![left]),
+                Ok(DataType::Interval(_)) => self.call(functions::INTERVAL_ADDEND, vec![left]),
+                Ok(DataType::Time64(_)) => self.call(functions::INTERVAL_ADDEND, vec![as_type(left, SqlType::Interval)]),
+                _ => left,
+            }));
         }
         let Some(kind) = Kind::of(&op) else { return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right })) };
         let (left, right) = (folded(left)?, folded(right)?);
@@ -155,7 +162,7 @@ impl ExprPlanner for PgOperators {
             ("sum", 1) => Ok(PlannerResult::Planned(self.sum(&raw))),
             ("avg", 1) => {
                 let count = aggregate(&raw, count_udaf(), raw.args.iter().map(counted).collect());
-                Ok(PlannerResult::Planned(self.call("quire_average", vec![self.sum(&raw), count])))
+                Ok(PlannerResult::Planned(self.average(&raw.args, |addend| aggregate(&raw, functions::sum(), vec![addend]), count)))
             }
             (name, 2) if OF_FLOATS.contains(&name) => {
                 raw.args = raw.args.into_iter().map(|arg| self.call("quire_float", vec![arg])).collect();
@@ -185,7 +192,7 @@ impl ExprPlanner for PgOperators {
             ("avg", 1) => {
                 let count = window(&raw, WindowFunctionDefinition::AggregateUDF(over_frames(count_udaf())), raw.args.clone());
                 raw.func_def = WindowFunctionDefinition::AggregateUDF(over_frames(functions::sum()));
-                Ok(PlannerResult::Planned(self.call("quire_average", vec![self.window_sum(&raw), count])))
+                Ok(PlannerResult::Planned(self.average(&raw.args, |addend| window(&raw, raw.func_def.clone(), vec![addend]), count)))
             }
             ("row_number" | "rank" | "dense_rank" | "regr_count", _) => {
                 let number = window(&raw, raw.func_def.clone(), raw.args.clone());
@@ -202,6 +209,10 @@ impl ExprPlanner for PgOperators {
             _ => Ok(PlannerResult::Original(raw)),
         }
     }
+}
+
+fn is_interval_addend(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.func.name() == functions::INTERVAL_ADDEND)
 }
 
 /// What an average counts. To the planner `count(1)` is `count(*)` under a name that it has given already.
@@ -460,8 +471,11 @@ impl PgOperators {
         let items = crate::planner::composites::of_one_type(items, &types);
         let items = match exact_operands::number(&types).or_else(|| digits_of_each(&types)) {
             _ if let Some(float) = type_coercion::float(&types) => items.into_iter().map(|item| as_type(item, float)).collect(),
+            _ if let Some(moment) = type_coercion::moment_among(&types) => items.into_iter().map(|item| as_type(item, moment)).collect(),
             Some(number) => {
-                let items = items.into_iter().zip(&types).map(|(item, given)| exact_operands::as_number(item, given, &number));
+                // NULL has no type to meet them in.
+                let given = types.iter().map(|ty| if ty.is_null() { &DataType::Int32 } else { ty });
+                let items = items.into_iter().zip(given).map(|(item, given)| exact_operands::as_number(item, given, &number));
                 items.collect::<Result<_>>()?
             }
             None => with_typed_literals(items, &types),
@@ -523,12 +537,21 @@ impl PgOperators {
     /// A sum of what `sum` adds up for its argument. That of `real` is made in double precision, as its average is, and is `real` in the end.
     fn total(&self, args: &[Expr], sum: impl Fn(Expr) -> Expr) -> Expr {
         match args {
+            [spans] if is_interval_addend(spans) => self.call(functions::INTERVAL_SUM, vec![sum(spans.clone())]),
             [Expr::ScalarFunction(reals)] if reals.func.name() == functions::OF_REALS => {
                 let name = Expr::Literal(ScalarValue::Utf8(Some(SqlType::Float4.name())), None);
                 let sum = sum(self.call("quire_addend", reals.args.clone()));
                 Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(functions::cast_udf()), vec![sum, name]))
             }
             args => sum(self.call("quire_addend", args.to_vec())),
+        }
+    }
+
+    /// An average of what `sum` adds up for its argument.
+    fn average(&self, args: &[Expr], sum: impl Fn(Expr) -> Expr, count: Expr) -> Expr {
+        match args {
+            [spans] if is_interval_addend(spans) => self.call(functions::INTERVAL_AVERAGE, vec![sum(spans.clone()), count]),
+            args => self.call("quire_average", vec![self.total(args, sum), count]),
         }
     }
 
@@ -643,7 +666,7 @@ impl PgOperators {
         // A date and an interval make a timestamp; of constants it is computed here.
         let as_timestamp = |side: &Side| -> Result<Expr> {
             match &side.expr {
-                Expr::Literal(ScalarValue::Date32(Some(day)), _) if !matches!(*day, i32::MIN | i32::MAX) => {
+                Expr::Literal(ScalarValue::Date32(Some(day)), _) if i64::from(*day).checked_mul(DAY_MICROS).is_some() => {
                     Ok(Expr::Literal(ScalarValue::Date32(Some(*day)).cast_to(&SqlType::Timestamp.arrow())?, None))
                 }
                 expr => Ok(Expr::Cast(Cast::new(Box::new(expr.clone()), SqlType::Timestamp.arrow()))),
@@ -963,8 +986,7 @@ fn concatenation(op: &BinaryOperator, left: &Side, right: &Side) -> Result<Optio
 }
 
 fn midnight(micros: i64) -> Option<Expr> {
-    let day = 86_400_000_000;
-    let days = (micros % day == 0).then(|| i32::try_from(micros / day).ok()).flatten()?;
+    let days = (micros % DAY_MICROS == 0).then(|| i32::try_from(micros / DAY_MICROS).ok()).flatten()?;
     Some(Expr::Literal(ScalarValue::Date32(Some(days)), None))
 }
 

@@ -179,7 +179,7 @@ async fn logical_plan(state: &mut SessionState, session: &State, statement: Stat
     let plan = crate::planner::enum_order::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::unnested_arrays::apply(plan).map_err(datafusion_error)?;
     let plan = crate::planner::object_names::apply(plan).map_err(datafusion_error)?;
-    crate::planner::recursive_types::check(&plan).map_err(datafusion_error)?;
+    let plan = crate::planner::recursive_types::apply(plan).map_err(datafusion_error)?;
     let plan = corrected(plan, session).map_err(datafusion_error)?;
     match &plan {
         LogicalPlan::Ddl(_) | LogicalPlan::Dml(_) | LogicalPlan::Copy(_) | LogicalPlan::Statement(_) => {

@@ -4,45 +4,85 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field};
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr::{Alias, Cast, ScalarFunction};
-use datafusion::logical_expr::logical_plan::RecursiveQuery;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use quire_functions::functions::{TERM, sql_error};
+use datafusion::logical_expr::expr::{Cast, ScalarFunction};
+use datafusion::logical_expr::logical_plan::{Projection, RecursiveQuery};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, cast, lit};
+use quire_functions::functions::{NEXT_TERM, canonical, cast_udf, exact, is_exact, sql_error, term, with_all_digits};
+use quire_optimizer::contains_node;
 use quire_types::SqlType;
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
+use crate::planner::exact_operands::as_number;
 
-/// 42804 for a term whose values the first one's types have no room for.
-pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
-    plan.apply_throughout(|node| {
-        if let LogicalPlan::RecursiveQuery(query) = node
-            && let LogicalPlan::Projection(term) = query.recursive_term.as_ref()
-        {
-            let schema = term.input.schema();
-            for (column, expr) in term.expr.iter().enumerate() {
-                if let Some(given) = given(expr, schema)? {
-                    check_column(query, column, &given)?;
-                }
-            }
-        }
-        Ok(TreeNodeRecursion::Continue)
+/// The plan with PostgreSQL's casts to these types. 42804 for a term whose values they have no room for.
+pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::RecursiveQuery(_))))? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_throughout(|node| match node {
+        LogicalPlan::RecursiveQuery(query) => typed(query).map(LogicalPlan::RecursiveQuery).map(Transformed::yes),
+        other => Ok(Transformed::no(other)),
     })?;
-    Ok(())
+    Ok(changed.data)
 }
 
-/// What the term gives by itself, where the planner casts that.
-fn given(expr: &Expr, schema: &DFSchema) -> Result<Option<Arc<Field>>> {
-    Ok(match expr {
-        Expr::Alias(Alias { expr, .. }) => given(expr, schema)?,
-        Expr::Cast(Cast { expr, .. }) => match expr.as_ref() {
-            Expr::ScalarFunction(ScalarFunction { func, .. }) if func.name() == TERM => Some(expr.to_field(schema)?.1),
-            _ => None,
-        },
-        _ => None,
-    })
+fn typed(mut query: RecursiveQuery) -> Result<RecursiveQuery> {
+    let LogicalPlan::Projection(list) = query.recursive_term.as_ref() else { return Ok(query) };
+    let (mut items, mut computed) = (vec![], vec![]);
+    for (column, item) in list.expr.iter().enumerate() {
+        let Some(value) = converted(&query, column, item.clone().unalias(), list.input.schema())? else {
+            items.push(item.clone());
+            continue;
+        };
+        // UNION tells rows apart by their bytes, and a product has more digits with each step.
+        let is_computed =
+            query.is_distinct && is_exact(query.static_term.schema().field(column).data_type()) && value.try_as_col().is_none();
+        computed.extend(is_computed.then_some(column));
+        let (relation, field) = list.schema.qualified_field(column);
+        items.push(term(if is_computed { canonical(value) } else { value }).alias_qualified(relation.cloned(), field.name()));
+    }
+    query.recursive_term = Arc::new(LogicalPlan::Projection(Projection::try_new(items, list.input.clone())?));
+    if !computed.is_empty() {
+        let columns = query.static_term.schema().columns().into_iter().enumerate().map(|(at, column)| match computed.contains(&at) {
+            true => canonical(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
+            false => Expr::Column(column),
+        });
+        let columns: Vec<Expr> = columns.collect();
+        query.static_term = Arc::new(LogicalPlanBuilder::from(query.static_term).project(columns)?.build()?);
+    }
+    Ok(query)
+}
+
+/// An item of the second term in the type of the first; `None` where the planner's cast does that.
+fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    let wanted = query.static_term.schema().field(column).data_type();
+    let (item, is_cast) = match item {
+        Expr::Cast(Cast { expr, .. }) => (*expr, true),
+        item => (item, false),
+    };
+    let (value, is_marked) = match item {
+        Expr::ScalarFunction(ScalarFunction { func, mut args }) if func.name() == NEXT_TERM => (args.swap_remove(0), true),
+        item if is_cast && with_all_digits(wanted).is_some() => (item, false),
+        _ => return Ok(None),
+    };
+    let given = value.to_field(schema)?.1;
+    // A literal in quotes is of any type.
+    if is_marked || !matches!(value, Expr::Literal(..)) {
+        check_column(query, column, &given)?;
+    }
+    let given = given.data_type();
+    let number = match with_all_digits(wanted).filter(|ty| ty.arrow() == *wanted) {
+        Some(_) if given == wanted => value,
+        // Arrow's cast would take its bytes.
+        Some(SqlType::NUMERIC) => exact(value)?,
+        Some(array) => cast_udf().call(vec![value, lit(array.name())]),
+        None if is_marked && with_all_digits(given).is_some() => as_number(value, given, wanted)?,
+        None => return Ok(None),
+    };
+    Ok(Some(if number.get_type(schema)? == *wanted { number } else { cast(number, wanted.clone()) }))
 }
 
 fn check_column(query: &RecursiveQuery, column: usize, given: &Field) -> Result<()> {
@@ -93,8 +133,11 @@ fn rank(ty: &DataType) -> Option<(u8, u8)> {
 
 fn meet(first: &DataType, given: &DataType) -> Meet {
     match (first, given) {
-        // A numeric without a precision has all digits that there are.
-        (DataType::Decimal128(precision, scale), DataType::Decimal128(_, other)) if *precision < 38 && other > scale => Meet::Wider,
+        (DataType::List(first), DataType::List(given)) if with_all_digits(first.data_type()).is_some() => {
+            meet(first.data_type(), given.data_type())
+        }
+        (DataType::Decimal128(_, scale), DataType::Decimal128(_, other)) if other > scale => Meet::Wider,
+        (DataType::Decimal128(..), DataType::LargeBinary) => Meet::Wider,
         _ => match (rank(first), rank(given)) {
             (Some((family, _)), Some((other, _))) if family != other => Meet::Never,
             (Some(first), Some(given)) if given > first => Meet::Wider,
@@ -116,7 +159,8 @@ mod tests {
             (DataType::Int32, DataType::Int16, Meet::Fits),
             (DataType::Int32, DataType::Int64, Meet::Wider),
             (DataType::Int64, DataType::Decimal128(10, 2), Meet::Wider),
-            (DataType::Decimal128(38, 10), DataType::Decimal128(38, 20), Meet::Fits),
+            (DataType::LargeBinary, DataType::Decimal128(38, 20), Meet::Fits),
+            (DataType::Decimal128(38, 10), DataType::Decimal128(38, 20), Meet::Wider),
             (DataType::Decimal128(3, 2), DataType::Decimal128(5, 4), Meet::Wider),
             (DataType::Date32, timestamp.clone(), Meet::Wider),
             (timestamp, DataType::Date32, Meet::Fits),

@@ -104,7 +104,7 @@ impl Below {
 
     /// The node's input with these columns.
     fn above(self, input: Arc<LogicalPlan>) -> Result<Arc<LogicalPlan>> {
-        let columns = input.schema().columns().into_iter().map(Expr::Column);
+        let columns = lasting_columns(input.schema()).map(Expr::Column);
         let made = self.0.into_iter().enumerate().map(|(at, expr)| expr.alias(format!("{KEY}{}", at + 1)));
         let columns: Vec<Expr> = columns.chain(made).collect();
         Ok(Arc::new(LogicalPlanBuilder::from(Arc::unwrap_or_clone(input)).project(columns)?.build()?))
@@ -143,20 +143,19 @@ fn first_rows(distinct: DistinctOn) -> Result<LogicalPlan> {
         Ok(keys.into_iter().zip(read).map(|(key, expr)| SortExpr { expr, ..key }).collect())
     };
     let order = sort_expr.map(sorted).transpose()?;
-    let columns: Vec<Expr> = lasting_columns(input.schema()).map(Expr::Column).collect();
-    let input = Arc::new(LogicalPlanBuilder::from(input).project(columns)?.build()?);
     named_as(LogicalPlan::Distinct(Distinct::On(DistinctOn::try_new(on, items, order, below.above(input)?)?)), schema.columns(), 0..)
 }
 
 fn windows(window: Window) -> Result<LogicalPlan> {
     let Window { input, window_expr, schema } = window;
     // The input may have lost a column since the node was made.
-    let mut names = input.schema().columns();
+    let mut names: Vec<Column> = lasting_columns(input.schema()).collect();
+    let given = names.len();
     names.extend(schema.columns().split_off(schema.fields().len() - window_expr.len()));
     let mut below = Below::default();
     let functions = below.read(window_expr)?;
     // They come behind the columns of the input, which has some more now.
-    let (given, more) = (input.schema().fields().len(), below.0.len());
+    let more = below.0.len();
     let plan = LogicalPlanBuilder::from(below.above(input)?.as_ref().clone()).window(functions)?.build()?;
     named_as(plan, names, (0..given).chain(given + more..))
 }

@@ -1,6 +1,6 @@
 //! A correlated subquery as an asynchronous function of the columns around it: it puts their values into the subquery's plan and runs that, once
-//! for each distinct set of them, or for each row where the subquery calls what differs from call to call. After a few runs there is one plan for
-//! those that follow ([`SubqueryRuns`]). Which subqueries become such calls is decided in `per_row_subqueries`.
+//! for each distinct set of them, or for each row where the subquery calls what differs from call to call. Many runs are made at once where that
+//! can be done (`many_runs`); else after a few there is one plan for those that follow ([`SubqueryRuns`]). Which subqueries become such calls is decided in `per_row_subqueries`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -39,7 +39,7 @@ use crate::execution::task_context::task_context;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::per_row_subqueries::{State, analyzed, apply, holds, of_optimized, outer_references, physical_plan, reads_catalog};
 use crate::planner::plan_cache::subquery_runs::{SubqueryRuns, is_small};
-use crate::planner::{joined_subqueries, type_coercion, volatile_values};
+use crate::planner::{joined_subqueries, many_runs, type_coercion, volatile_values};
 use crate::values::cast_to;
 
 /// The function that runs a subquery.
@@ -190,6 +190,8 @@ struct Kept {
     runs: HashMap<Vec<bool>, Runs>,
     /// By their values, of a subquery that runs again for the same ones.
     optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
+    /// Whether runs could not be made at once.
+    is_one_by_one: bool,
 }
 
 /// Runs with NULLs in the same places.
@@ -198,6 +200,13 @@ struct Runs {
     asked: usize,
     /// The one plan for all of them, once that has been tried.
     planned: Option<Option<SubqueryRuns>>,
+}
+
+impl Kept {
+    fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) {
+        self.bytes += answer.size() + ScalarValue::size_of_vec(&given);
+        self.answers.insert(given, answer);
+    }
 }
 
 impl fmt::Debug for Kept {
@@ -281,21 +290,25 @@ impl Apply {
                 session.config_mut().options_mut().execution.target_partitions = 1;
             }
             let mut kept = self.kept.lock().pop().unwrap_or_default();
+            let given = |row: usize| arrays.iter().map(|array| ScalarValue::try_from_array(array, row)).collect::<Result<Vec<_>>>();
+            let asked = (0..args.number_rows).map(|row| (wanted.value(row) == WANTED).then(|| given(row)).transpose());
+            let asked = asked.collect::<Result<Vec<_>>>()?;
+            if is_same_each_time && !kept.is_one_by_one {
+                self.answer_at_once(&session, &asked, &mut kept).await?;
+            }
             let mut out = Vec::with_capacity(args.number_rows);
-            for row in 0..args.number_rows {
-                if wanted.value(row) != WANTED {
+            for given in asked {
+                let Some(given) = given else {
                     out.push(ScalarValue::try_from(self.returns.data_type())?);
                     continue;
-                }
-                let given = arrays.iter().map(|a| ScalarValue::try_from_array(a, row)).collect::<Result<Vec<_>>>()?;
+                };
                 let answer = match kept.answers.get(&given) {
                     Some(answer) => answer.clone(),
                     None => {
                         let physical = self.operators(&session, self.outer(&given), &mut kept, is_same_each_time).await?;
-                        let answer = self.answer(&session, &given, physical).await?;
+                        let answer = self.answer(&session, &given, &collect(physical, task_context(&session)).await?)?;
                         if is_same_each_time {
-                            kept.bytes += answer.size() + ScalarValue::size_of_vec(&given);
-                            kept.answers.insert(given, answer.clone());
+                            kept.remember(given, answer.clone());
                         }
                         answer
                     }
@@ -419,8 +432,35 @@ impl Apply {
         Ok(physical)
     }
 
-    async fn answer(&self, session: &SessionState, given: &[ScalarValue], physical: Arc<dyn ExecutionPlan>) -> Result<ScalarValue> {
-        let batches = collect(physical, task_context(session)).await?;
+    /// Finds the answers that are not known yet, if their runs can be made at once.
+    async fn answer_at_once(&self, session: &SessionState, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
+        // IN may look for several values among the rows of one run.
+        let (mut runs, mut numbers, mut open) = (vec![], HashMap::new(), vec![]);
+        for given in asked.iter().flatten().filter(|given| !kept.answers.contains_key(*given)) {
+            let run = *numbers.entry(self.outer(given)).or_insert(runs.len());
+            runs.extend((run == runs.len()).then(|| self.outer(given)));
+            open.push((given, run));
+        }
+        if !many_runs::is_worth_it(&self.plan, runs.len())? {
+            return Ok(());
+        }
+        let outer = (0..self.columns.len()).map(|at| ScalarValue::iter_to_array(runs.iter().map(|values| values[at].clone())));
+        let any_row = matches!(self.kind, Kind::Exists { .. });
+        let Some(rows) = Box::pin(many_runs::rows(session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await? else {
+            kept.is_one_by_one = true;
+            return Ok(());
+        };
+        for (given, run) in open {
+            if !kept.answers.contains_key(given) {
+                // A part would hold the texts of all runs, and count as that much.
+                kept.remember(given.clone(), self.answer(session, given, std::slice::from_ref(&rows[run]))?.compacted());
+            }
+        }
+        Ok(())
+    }
+
+    /// What is asked of the rows of a run.
+    fn answer(&self, session: &SessionState, given: &[ScalarValue], batches: &[RecordBatch]) -> Result<ScalarValue> {
         let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
         match self.kind {
             Kind::Exists { negated } => Ok(ScalarValue::Boolean(Some((rows > 0) != negated))),
@@ -437,7 +477,7 @@ impl Apply {
                 }
                 Ok(ScalarValue::Boolean((!unknown).then_some(negated)))
             }
-            Kind::Rows { keeps_all } => self.rows(&batches, keeps_all),
+            Kind::Rows { keeps_all } => self.rows(batches, keeps_all),
             Kind::Value if rows > 1 => {
                 Err(sql_error(SqlError::new("21000", "more than one row returned by a subquery used as an expression")))
             }

@@ -152,6 +152,14 @@ pub(super) fn float(types: &[DataType]) -> Option<SqlType> {
     real(types).or_else(|| double(types)).as_ref().and_then(SqlType::of_arrow)
 }
 
+/// The type of dates and timestamps of which one is chosen, if they have several.
+pub(super) fn moment_among(types: &[DataType]) -> Option<SqlType> {
+    let is_moment = |ty: &&DataType| matches!(ty, DataType::Date32 | DataType::Timestamp(..));
+    let first = types.iter().find(is_moment)?;
+    let common = types.iter().filter(is_moment).filter_map(|other| compared_as([first, other]));
+    common.max_by_key(|ty| *ty == SqlType::Timestamptz)
+}
+
 /// Double precision, if there are numerics and floats.
 fn double(types: &[DataType]) -> Option<DataType> {
     (types.iter().any(is_decimal) && types.iter().any(DataType::is_floating)).then_some(DataType::Float64)

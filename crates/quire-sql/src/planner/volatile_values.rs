@@ -6,7 +6,8 @@
 //! that evaluates its argument twice.
 //!
 //! Volatile values that are selected but not sorted by are computed after the sort: `SELECT nextval('s'), name … ORDER BY name` numbers the
-//! rows in that order, and with LIMIT uses no more numbers than it shows.
+//! rows in that order, and with LIMIT uses no more numbers than it shows. Likewise after functions that give rows: `SELECT unnest(a), random()`
+//! has another value in each.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,6 +28,8 @@ use crate::planner::node_expressions::rewritten;
 const NAMED: &str = "quire:once";
 /// What columns are called that such values are computed from when rows are sorted, with a number.
 const GIVEN: &str = "quire:given";
+/// What the planner calls the lists of a select list that it makes rows of.
+const UNNEST_PLACEHOLDER: &str = "__unnest_placeholder";
 /// What subqueries with such values are called, with a number.
 const APART: &str = "quire:varying";
 
@@ -63,7 +66,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// `is_read`: whether something above reads the plan's columns, and does more than to pass them on.
 fn held(plan: LogicalPlan, is_read: bool) -> Result<Transformed<LogicalPlan>> {
-    sorted_first(plan)?.transform_data(|plan| held_as_it_is(plan, is_read))
+    sorted_first(plan)?.transform_data(unnested_first)?.transform_data(|plan| held_as_it_is(plan, is_read))
 }
 
 /// A sort of selected rows with the values that differ from call to call above it, but for those that it sorts by.
@@ -71,10 +74,34 @@ fn sorted_first(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Sort(Sort { expr: order, input, fetch }) = &plan else { return Ok(Transformed::no(plan)) };
     let LogicalPlan::Projection(selected) = input.as_ref() else { return Ok(Transformed::no(plan)) };
     let sorted_by = |column: &Column| order.iter().any(|sorted| sorted.expr.column_refs().contains(column));
+    let Some((rows, above)) = put_off(selected, &sorted_by)? else { return Ok(Transformed::no(plan)) };
+    rows.sort_with_limit(order.clone(), *fetch)?.project(above)?.build().map(Transformed::yes)
+}
+
+/// The rows that a select list's functions give, with such values of that list above them.
+fn unnested_first(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Unnest(unnest) = &plan else { return Ok(Transformed::no(plan)) };
+    let LogicalPlan::Projection(selected) = unnest.input.as_ref() else { return Ok(Transformed::no(plan)) };
+    let is_selected = unnest.exec_columns.iter().all(|column| column.name.starts_with(UNNEST_PLACEHOLDER));
+    if !is_selected || unnest.schema.fields().len() != selected.expr.len() {
+        return Ok(Transformed::no(plan));
+    }
+    let Some((rows, mut above)) = put_off(selected, &|column| unnest.exec_columns.contains(column))? else {
+        return Ok(Transformed::no(plan));
+    };
+    // Items have other names than their lists.
+    for (item, column) in above.iter_mut().zip(unnest.schema.columns()).filter(|(item, _)| item.try_as_col().is_some()) {
+        *item = Expr::Column(column);
+    }
+    rows.unnest_columns_with_options(unnest.exec_columns.clone(), unnest.options.clone())?.project(above)?.build().map(Transformed::yes)
+}
+
+/// A select list in two steps: its rows without such values, but for those that are needed, and the list that adds them. `None` if it is one step.
+fn put_off(selected: &Projection, is_needed: &dyn Fn(&Column) -> bool) -> Result<Option<(LogicalPlanBuilder, Vec<Expr>)>> {
     let has_query = |expr: &Expr| expr.exists(|expr| Ok(matches!(expr, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_))));
     let (mut below, mut above, mut given) = (vec![], vec![], vec![]);
     for (expr, column) in selected.expr.iter().zip(selected.schema.columns()) {
-        if !varies(expr) || sorted_by(&column) || has_query(expr)? {
+        if !varies(expr) || is_needed(&column) || has_query(expr)? {
             below.push(expr.clone());
             above.push(Expr::Column(column));
             continue;
@@ -92,11 +119,10 @@ fn sorted_first(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         above.push(late.data.alias_qualified(column.relation, column.name));
     }
     if below.is_empty() || below.len() == above.len() {
-        return Ok(Transformed::no(plan));
+        return Ok(None);
     }
     below.extend(given.into_iter().enumerate().map(|(place, read)| Expr::Column(read).alias(format!("{GIVEN}{place}"))));
-    let rows = LogicalPlanBuilder::from(selected.input.as_ref().clone()).project(below)?;
-    rows.sort_with_limit(order.clone(), *fetch)?.project(above)?.build().map(Transformed::yes)
+    Ok(Some((LogicalPlanBuilder::from(selected.input.as_ref().clone()).project(below)?, above)))
 }
 
 fn held_as_it_is(plan: LogicalPlan, is_read: bool) -> Result<Transformed<LogicalPlan>> {

@@ -1,9 +1,9 @@
 //! `lead(x, 1, y)`: y where there is no such row.
 //!
-//! The planner's functions take a constant only, and make it one of x's type: of a whole number's -1.4 becomes -1. PostgreSQL has the type that
-//! both have in common, as CASE does, and any expression. So where y is more than a plain constant, the row is asked for first.
+//! The planner's functions take a constant only, and make it one of x's type: of a whole number's -1.4 becomes -1, and of a `numeric`'s 0
+//! bytes that are no number. PostgreSQL has the type that both have in common, as CASE does, and any expression. So the row is asked for first.
 
-use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator, Value};
+use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
 
 use crate::syntax::expressions::{case, either, is_null};
 use crate::syntax::identifiers::fold;
@@ -46,16 +46,11 @@ fn with_arguments(call: &Function, arguments: Vec<FunctionArg>) -> Expr {
     Expr::Function(call)
 }
 
-/// Whether it takes the other's type in PostgreSQL, too: NULL, a literal in quotes that is no number, or a whole number, of which any number type has each.
+/// Whether Arrow's cast makes of it what PostgreSQL's does: NULL, or a truth.
 fn is_plain(default: &Expr) -> bool {
     match default {
-        Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr: inner } => is_plain(inner),
-        Expr::Value(value) => match &value.value {
-            Value::Number(digits, _) => digits.parse::<i16>().is_ok(),
-            Value::SingleQuotedString(text) => text.trim().parse::<f64>().is_err(),
-            Value::Null | Value::Boolean(_) => true,
-            _ => false,
-        },
+        Expr::Nested(inner) => is_plain(inner),
+        Expr::Value(value) => matches!(value.value, Value::Null | Value::Boolean(_)),
         _ => false,
     }
 }

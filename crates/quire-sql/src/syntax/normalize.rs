@@ -25,7 +25,7 @@ use crate::syntax::in_lists::{among_constants, row_beside_rows, rows_among, whet
 use crate::syntax::inserted_values::rows_as_selects;
 use crate::syntax::sorted_namesakes;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
-use crate::syntax::type_operators::{CHOSEN, SUMMED, type_items};
+use crate::syntax::type_operators::{AVERAGED, CHOSEN, SUMMED, type_items};
 use crate::syntax::{
     aggregates, array_forms, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows, names_beside_rows,
     operator_forms, outer_columns, outer_values, quantified_subqueries, queries, quoted_counts, recursive_cte, session_calls,
@@ -511,8 +511,9 @@ fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
                 for arg in list.args.iter_mut().take(typed) {
                     if let FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) = arg {
                         type_number(arg);
-                        if name.value.eq_ignore_ascii_case("sum") {
-                            let op = BinaryOperator::PGCustomBinaryOperator(SUMMED.map(str::to_string).to_vec());
+                        let adding = [("sum", SUMMED), ("avg", AVERAGED)];
+                        if let Some((_, operator)) = adding.iter().find(|(known, _)| name.value.eq_ignore_ascii_case(known)) {
+                            let op = BinaryOperator::PGCustomBinaryOperator(operator.map(str::to_string).to_vec());
                             *arg = Expr::BinaryOp { left: Box::new(Expr::Nested(Box::new(taken(arg)))), op, right: Box::new(null()) };
                         }
                     }

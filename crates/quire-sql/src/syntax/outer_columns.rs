@@ -97,7 +97,8 @@ pub(crate) fn as_computed(query: &mut Query) {
     let SetExpr::Select(select) = query.body.as_mut() else { return };
     let own = relations(select);
     for item in &mut select.projection {
-        let called = item_name(item);
+        // One that has been told from a namesake stays so.
+        let called = if let SelectItem::ExprWithAlias { alias, .. } = item { Some(fold(alias)) } else { item_name(item) };
         if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
             && let [relation, name] = parts(expr).as_slice()
             && called.as_ref() == Some(name)

@@ -1,23 +1,24 @@
 //! WITH RECURSIVE: the planner wants both terms alike to the last note on a column, where Postgres wants one type.
 //!
 //! A column of a table is noted to be that table's, and NOT NULL; what is computed from it is neither. So the columns that the terms select
-//! are made values that are no table's, and those of the first may be NULL. A number with a fraction in the first is a numeric of any precision, as
-//! it is in Postgres, so that the steps keep their digits.
+//! are made values that are no table's, and those of the first may be NULL. A numeric in the first is one of any precision, as it is in Postgres, so
+//! that the steps keep their digits.
 
 pub(crate) mod form;
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Function, Ident, Query, Select, SelectItem, SetExpr, SetOperator, Value, With};
-use quire_functions::functions::TERM;
-use quire_types::SqlType;
-use quire_walk::visit_expressions;
+use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Ident, ObjectName, Query, Select, SelectItem, SetExpr, SetOperator, Value, With};
+use quire_functions::functions::{FIRST_TERM, NEXT_TERM};
+use quire_walk::visit_relations;
 
 use crate::syntax::ast::call;
-use crate::syntax::casts::{type_number, typed_cast};
-use crate::syntax::column_names::is_column;
+use crate::syntax::casts::type_number;
+use crate::syntax::column_names::name_apart;
+use crate::syntax::expressions::{column, quoted};
 use crate::syntax::identifiers::fold;
-use crate::syntax::set_returning::gives_rows;
+use crate::syntax::queries;
+use crate::syntax::set_returning::makes_rows;
 
 /// Makes the terms of recursive queries alike.
 pub(crate) fn separate(with: &mut With) {
@@ -28,42 +29,65 @@ pub(crate) fn separate(with: &mut With) {
         let name = fold(&cte.alias.name);
         let Query { body, .. } = cte.query.as_mut();
         let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = body.as_mut() else { continue };
-        let (SetExpr::Select(_) | SetExpr::Values(_), SetExpr::Select(recursive)) = (left.as_ref(), right.as_mut()) else { continue };
-        if !mentions(recursive, &name) || has_wildcard(recursive) {
+        let (first, next) = (bare(left), bare(right));
+        let SetExpr::Select(recursive) = &*next else { continue };
+        let stars = wildcards(recursive);
+        let compares = recursive.distinct.is_some() || !matches!(&recursive.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        // Both items of a column are changed or none: what a wildcard gives stays as it is.
+        let first_stars = first.as_select().map(wildcards).unwrap_or_default();
+        if !reads(recursive, &name) || stars != first_stars || compares && !stars.is_empty() {
             continue;
         }
-        if let SetExpr::Select(first) = left.as_mut() {
-            if has_wildcard(first) {
-                continue;
-            }
-            let computed = recursive.projection.iter().map(|item| is_computed(expr_of(item)));
-            first.projection.iter_mut().zip(computed).for_each(|(item, is_computed)| {
-                if is_computed {
-                    free_numeric(item);
-                }
-                first_item(item);
-            });
+        if compares {
+            let columns = recursive.projection.len();
+            select_from(next, columns);
         }
-        recursive.projection.iter_mut().enumerate().for_each(recursive_item);
+        match first {
+            SetExpr::Select(select) => select.projection.iter_mut().for_each(first_item),
+            SetExpr::Values(values) if values.rows.len() == 1 => values.rows[0].iter_mut().for_each(|item| value(item, FIRST_TERM)),
+            _ => {}
+        }
+        if let SetExpr::Select(recursive) = next {
+            recursive.projection.iter_mut().enumerate().for_each(next_item);
+        }
     }
 }
 
-fn mentions(select: &Select, name: &str) -> bool {
-    select.from.iter().any(|from| from.to_string().to_lowercase().contains(&name.to_lowercase()))
+/// A term without its parentheses.
+fn bare(term: &mut SetExpr) -> &mut SetExpr {
+    let is_bare = |query: &Query| query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
+    if !matches!(term, SetExpr::Query(query) if is_bare(query)) {
+        return term;
+    }
+    match term {
+        SetExpr::Query(query) => bare(&mut query.body),
+        other => other,
+    }
 }
 
-fn has_wildcard(select: &Select) -> bool {
-    select.projection.iter().any(|item| !matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. }))
+fn reads(select: &Select, name: &str) -> bool {
+    let is_it = |relation: &ObjectName| matches!(relation.0.as_slice(), [part] if part.as_ident().is_some_and(|own| fold(own) == name));
+    visit_relations(&select.from, |relation| if is_it(relation) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
-fn is_plain(expr: &Expr) -> bool {
-    is_column(expr) || matches!(expr, Expr::Value(_) | Expr::UnaryOp { .. } | Expr::Cast { .. })
+/// The places of those among a select's items.
+fn wildcards(select: &Select) -> Vec<usize> {
+    let is_one = |item: &SelectItem| !matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. });
+    select.projection.iter().enumerate().filter(|(_, item)| is_one(item)).map(|(at, _)| at).collect()
+}
+
+/// Puts a select around a term that compares what it selects: there its items need their types.
+fn select_from(term: &mut SetExpr, columns: usize) {
+    name_apart(term);
+    let names: Vec<String> = (0..columns).map(|at| format!("quire:step{at}")).collect();
+    let rows = queries::derived(queries::query(term.clone()), quoted("quire:step"), names.iter().cloned().map(quoted).collect());
+    *term = *queries::select(names.into_iter().map(|name| SelectItem::UnnamedExpr(column(name))).collect(), vec![rows], None).body;
 }
 
 /// What the first term selects gives the result its names.
 fn first_item(item: &mut SelectItem) {
     match item {
-        SelectItem::ExprWithAlias { expr, .. } if is_plain(expr) => value(expr),
+        SelectItem::ExprWithAlias { expr, .. } if !makes_rows(expr) => value(expr, FIRST_TERM),
         SelectItem::UnnamedExpr(expr) => {
             let name = match &*expr {
                 Expr::Identifier(name) => Some(name.clone()),
@@ -71,7 +95,7 @@ fn first_item(item: &mut SelectItem) {
                 _ => None,
             };
             if let Some(alias) = name {
-                value(expr);
+                value(expr, FIRST_TERM);
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
             }
         }
@@ -79,50 +103,28 @@ fn first_item(item: &mut SelectItem) {
     }
 }
 
-fn expr_of(item: &SelectItem) -> Option<&Expr> {
-    match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-        _ => None,
+/// Whether a value is of a type of its own: other literals than numbers with a fraction take that of the first term. What gives rows is left
+/// to who makes rows of it.
+fn has_type(expr: &Expr) -> bool {
+    match expr {
+        Expr::Value(literal) => matches!(&literal.value, Value::Number(digits, _) if digits.parse::<i64>().is_err()),
+        expr => !makes_rows(expr),
     }
 }
 
-/// Whether a term's value is of a type of its own: a literal takes that of the first term. What gives rows is left to who makes rows of it.
-fn is_computed(expr: Option<&Expr>) -> bool {
-    expr.is_some_and(|expr| !is_column(expr) && !matches!(expr, Expr::Value(_)) && !gives_rows(expr) && !unnests(expr))
-}
-
-fn unnests(expr: &Expr) -> bool {
-    let is_unnest = |call: &Function| call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold(name) == "unnest");
-    let found = visit_expressions(expr, |expr| match expr {
-        Expr::Function(call) if is_unnest(call) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
-}
-
-/// Makes a numeric of any precision of a number with a fraction.
-fn free_numeric(item: &mut SelectItem) {
-    if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
-        && let Expr::Value(literal) = &*expr
-        && matches!(&literal.value, Value::Number(digits, _) if digits.contains('.'))
-    {
-        *expr = typed_cast(expr.clone(), SqlType::NUMERIC);
-    }
-}
-
-fn recursive_item((position, item): (usize, &mut SelectItem)) {
+fn next_item((position, item): (usize, &mut SelectItem)) {
     match item {
-        SelectItem::ExprWithAlias { expr, .. } if is_column(expr) || is_computed(Some(expr)) => value(expr),
-        SelectItem::UnnamedExpr(expr) if is_column(expr) || is_computed(Some(expr)) => {
-            value(expr);
-            let alias = Ident::with_quote('"', format!("{TERM}:{position}"));
+        SelectItem::ExprWithAlias { expr, .. } if has_type(expr) => value(expr, NEXT_TERM),
+        SelectItem::UnnamedExpr(expr) if has_type(expr) => {
+            value(expr, NEXT_TERM);
+            let alias = Ident::with_quote('"', format!("{NEXT_TERM}:{position}"));
             *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
         }
         _ => {}
     }
 }
 
-fn value(expr: &mut Expr) {
+fn value(expr: &mut Expr, function: &str) {
     type_number(expr);
-    *expr = call(TERM, vec![expr.clone()]);
+    *expr = call(function, vec![expr.clone()]);
 }

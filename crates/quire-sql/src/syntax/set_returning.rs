@@ -20,7 +20,7 @@ use crate::syntax::casts::{cast, cast_to, integer, type_number};
 use crate::syntax::identifiers::fold;
 use crate::syntax::named_arguments::put_in_place;
 use crate::syntax::type_names::domain_of;
-use crate::syntax::type_operators::unnested;
+use crate::syntax::type_operators::{is_unnest, unnested};
 use crate::syntax::{ast, queries};
 
 /// Functions that give rows, and have one column.
@@ -76,6 +76,12 @@ pub(crate) fn gives_rows(expr: &Expr) -> bool {
         _ => ControlFlow::Continue(()),
     });
     found.is_break()
+}
+
+/// Likewise, `unnest` too.
+pub(crate) fn makes_rows(expr: &Expr) -> bool {
+    gives_rows(expr)
+        || visit_expressions(expr, |e| if is_unnest(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
 /// What says of the rows of a function that they are JSON, which the engine forgets.
@@ -206,27 +212,11 @@ pub(crate) fn in_select_list(select: &mut Select) {
     }
 }
 
-/// Functions whose rows there are after those of FROM, or that are something else each time.
-static OTHERS: LazyLock<HashSet<String>> = LazyLock::new(|| {
+/// Aggregates: the rows of a select list's functions come after theirs.
+static AGGREGATES: LazyLock<HashSet<String>> = LazyLock::new(|| {
     let aggregates = datafusion::functions_aggregate::all_default_aggregate_functions();
     let named = aggregates.iter().flat_map(|f| std::iter::once(f.name().to_string()).chain(f.aliases().iter().cloned()));
-    let volatile = [
-        "random",
-        "gen_random_uuid",
-        "uuid_generate_v1",
-        "uuid_generate_v1mc",
-        "uuid_generate_v4",
-        "gen_random_bytes",
-        "gen_salt",
-        "clock_timestamp",
-        "timeofday",
-        "nextval",
-        "setval",
-        "currval",
-        "lastval",
-        "every",
-    ];
-    named.chain(volatile.map(String::from)).collect()
+    named.chain(["every".to_string()]).collect()
 });
 
 /// The `generate_series` of constants that is all that gives rows to a query without FROM.
@@ -245,9 +235,9 @@ fn only_series(select: &Select) -> Option<Expr> {
                 found.push(e.clone());
                 ControlFlow::Continue(())
             }
-            Expr::Function(call) if call.over.is_some() => ControlFlow::Break(()),
+            Expr::Function(call) if call.over.is_some() || is_unnest(e) => ControlFlow::Break(()),
             Expr::Function(call) => match call.name.0.last().and_then(|p| p.as_ident()).map(fold) {
-                Some(name) if !OTHERS.contains(&name) => ControlFlow::Continue(()),
+                Some(name) if !AGGREGATES.contains(&name) => ControlFlow::Continue(()),
                 _ => ControlFlow::Break(()),
             },
             // Calls within it are its own.

@@ -43,6 +43,8 @@ pub(crate) fn type_items(expr: &mut Expr) {
 
 /// The operator by which `operators` is asked what `sum` adds up, when that has a type: of `real` the sum is `real`.
 pub(crate) const SUMMED: [&str; 2] = ["quire", "summed"];
+/// Likewise behind that of `avg`.
+pub(crate) const AVERAGED: [&str; 2] = ["quire", "averaged"];
 
 /// An integer literal among a function's arguments is an integer when it fits.
 pub(crate) fn type_argument(expr: &mut Expr) {

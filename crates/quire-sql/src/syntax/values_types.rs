@@ -12,6 +12,8 @@ use crate::syntax::casts::{cast, cast_parts, cast_to};
 use crate::syntax::column_names::is_column;
 use crate::syntax::type_names::sql_type;
 
+static INTERVAL: DataType = DataType::Interval { fields: None, precision: None };
+
 /// What a row says of its column's type.
 #[derive(Clone, Copy, PartialEq)]
 enum Said {
@@ -193,6 +195,7 @@ fn of_item(item: &Expr) -> (Said, Option<&DataType>) {
     match item {
         Expr::Nested(inner) => of_item(inner),
         Expr::Cast { data_type, .. } => (of_type(data_type), Some(data_type)),
+        Expr::Interval(_) => (Said::Plain, Some(&INTERVAL)),
         Expr::TypedString(typed) => (of_type(&typed.data_type), Some(&typed.data_type)),
         Expr::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr } if matches!(expr.as_ref(), Expr::Value(_)) => {
             (Said::Plain, None)

@@ -8,7 +8,7 @@ use arrow::array::{Array, ArrayRef, AsArray, new_null_array};
 use arrow::datatypes::{DataType, Date32Type, Int16Type, Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow::row::{OwnedRow, Row, RowConverter, Rows, SortField};
 use parking_lot::Mutex;
-use quire_functions::functions::hash_bytes;
+use quire_functions::functions::{canonical_array, hash_bytes};
 use quire_types::{
     Catalog, ColumnDef, ColumnId, Datum, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef, TableId,
 };
@@ -142,7 +142,7 @@ impl Partitions {
 
     fn value(&self, part: usize, datum: Option<&Datum>) -> Result<OwnedRow, SqlError> {
         let array = array_of(self.types[part], datum)?;
-        Ok(self.converters[part].convert_columns(&[array]).map_err(arrow_error)?.row(0).owned())
+        Ok(self.converters[part].convert_columns(&[canonical_array(&array)]).map_err(arrow_error)?.row(0).owned())
     }
 
     fn ends(&self, ends: &[RangeEnd]) -> Result<Vec<End>, SqlError> {
@@ -167,7 +167,7 @@ impl Partitions {
         if let Bounds::Hashes(all) = &self.bounds {
             return (0..rows).map(|row| Ok(by_hash(all, hash_of(keys, &self.types, row)?).or(self.default))).collect();
         }
-        let parts = self.converters.iter().zip(keys).map(|(converter, part)| converter.convert_columns(std::slice::from_ref(part)));
+        let parts = self.converters.iter().zip(keys).map(|(converter, part)| converter.convert_columns(&[canonical_array(part)]));
         let parts: Vec<Rows> = parts.collect::<Result<_, _>>().map_err(arrow_error)?;
         let find = |row: usize| match &self.bounds {
             Bounds::Ranges(_) if keys.iter().any(|part| part.is_null(row)) => None,
@@ -256,7 +256,7 @@ impl Partitions {
         if self.default == Some(child) || *value.data_type() != self.types[0].arrow() {
             return Ok(true);
         }
-        let value = self.converters[0].convert_columns(std::slice::from_ref(value)).map_err(arrow_error)?;
+        let value = self.converters[0].convert_columns(&[canonical_array(value)]).map_err(arrow_error)?;
         let value = value.row(0).owned();
         Ok(match &self.bounds {
             Bounds::Ranges(ranges) => ranges.iter().filter(|range| range.child == child).any(|range| {

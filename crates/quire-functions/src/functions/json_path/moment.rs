@@ -40,8 +40,8 @@ impl Moment {
             (Some(date), None) => Date(date),
             (None, Some((time, None))) => Time(time),
             (None, Some((time, Some(east)))) => Timetz(time, east),
-            (Some(date), Some((time, None))) => Timestamp(date + time),
-            (Some(date), Some((time, Some(east)))) => Timestamptz(date + time, east),
+            (Some(date), Some((time, None))) => Timestamp(date.checked_add(time)?),
+            (Some(date), Some((time, Some(east)))) => Timestamptz(date.checked_add(time)?, east),
             (None, None) => return None,
         })
     }
@@ -129,7 +129,7 @@ fn read_date(text: &str) -> Option<i64> {
     let mut parts = text.split('-');
     let (year, month, day) = (number(parts.next()?, 1..=6)?, number(parts.next()?, 1..=2)?, number(parts.next()?, 1..=2)?);
     let is_day = (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
-    (is_day && parts.next().is_none()).then(|| days_from_civil(year, month as u32, day as u32) * DAY)
+    (is_day && parts.next().is_none()).then(|| days_from_civil(year, month as u32, day as u32).checked_mul(DAY))?
 }
 
 fn read_time(text: &str) -> Option<(i64, Option<i64>)> {

@@ -116,8 +116,8 @@ fn field(text: &str) -> Option<(&'static str, Case)> {
         if written == name.to_ascii_lowercase() {
             return Some((name, Case::Lower));
         }
-        let capital = matches!(*name, "DAY" | "DY" | "MONTH" | "MON") && written[1..] == name[1..].to_ascii_lowercase();
-        if capital && written.starts_with(&name[..1]) {
+        let capital = matches!(*name, "DAY" | "DY" | "MONTH" | "MON");
+        if capital && written.strip_prefix(&name[..1]).is_some_and(|rest| rest == name[1..].to_ascii_lowercase()) {
             return Some((name, Case::Capital));
         }
     }

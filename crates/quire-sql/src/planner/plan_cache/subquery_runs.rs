@@ -48,7 +48,12 @@ impl SubqueryRuns {
 
 /// Whether one processor should run a plan.
 pub(crate) fn is_small(plan: &LogicalPlan) -> Result<bool> {
-    Ok(tables(plan)?.is_some_and(|tables| tables.iter().map(|table| table.row_count()).sum::<u64>() < SHARED_ROWS_MIN))
+    Ok(rows_of_tables(plan)?.is_some_and(|rows| rows < SHARED_ROWS_MIN))
+}
+
+/// The rows that a plan's tables have together; `None` as for [`tables`].
+pub(crate) fn rows_of_tables(plan: &LogicalPlan) -> Result<Option<u64>> {
+    Ok(tables(plan)?.map(|tables| tables.iter().map(|table| table.row_count()).sum()))
 }
 
 fn literals(values: &[ScalarValue]) -> Vec<Expr> {
