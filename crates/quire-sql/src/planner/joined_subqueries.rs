@@ -3,30 +3,26 @@
 
 use std::sync::{Arc, Weak};
 
-use arrow::array::{Array, ArrayRef, Int64Array};
+use arrow::array::{Array, ArrayRef};
 use arrow::compute::concat;
-use arrow::datatypes::{DataType, Field, FieldRef, Schema};
-use arrow::record_batch::RecordBatch;
-use datafusion::catalog::MemTable;
+use arrow::datatypes::FieldRef;
 use datafusion::common::{Column, Result, Spans};
-use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
 use quire_optimizer::contains_expression;
 use quire_walk::Walk;
 
 use crate::execution::task_context::task_context;
+use crate::planner::many_runs::table_of_runs;
 use crate::planner::node_expressions::subquery_of;
 use crate::planner::per_row_subqueries::{analyzed, is_call, of_resolved};
+use crate::planner::runs_at_once::{RUN, outer_name};
 use crate::planner::{correlated_columns, scalar_subqueries};
 
 /// A join computes what the subquery selects for all rows of the catalog. For fewer rows than these that costs more than a run for each.
 const ROWS_MIN: usize = 100;
-/// The rows, and the column of their numbers.
-const ROWS: &str = "quire:rows";
-const NUMBER: &str = "quire:number";
 
 /// The value of `subquery` for each row of `arrays`, which hold its `outer` columns. `None` where it is to run for each.
 pub(super) async fn values(
@@ -61,23 +57,15 @@ async fn joined(
     outer: &[(FieldRef, Column)],
     arrays: &[ArrayRef],
 ) -> Result<Option<ArrayRef>> {
-    let (name, count) = (|at: usize| format!("quire:{at}"), arrays[0].len());
-    let fields = outer.iter().zip(arrays).enumerate().map(|(at, ((field, _), array))| {
-        field.as_ref().clone().with_name(name(at)).with_data_type(array.data_type().clone()).with_nullable(true)
-    });
-    let schema = Arc::new(Schema::new(fields.chain([Field::new(NUMBER, DataType::Int64, false)]).collect::<Vec<_>>()));
-    let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..count as i64));
-    let rows = RecordBatch::try_new(schema.clone(), arrays.iter().cloned().chain([numbers]).collect())?;
-    let rows = provider_as_source(Arc::new(MemTable::try_new(schema, vec![vec![rows]])?));
-
-    let column = |name: &str| Expr::Column(Column::new(Some(ROWS), name));
-    let named = outer.iter().enumerate().map(|(at, (_, outer))| column(&name(at)).alias_qualified(outer.relation.clone(), &outer.name));
+    let column = |name: &str| Expr::Column(Column::new(Some(RUN), name));
+    let named =
+        outer.iter().enumerate().map(|(at, (_, outer))| column(&outer_name(at)).alias_qualified(outer.relation.clone(), &outer.name));
     let outer_ref_columns = outer.iter().map(|(field, column)| Expr::OuterReferenceColumn(field.clone(), column.clone())).collect();
     let value = Expr::ScalarSubquery(Subquery { subquery: subquery.clone(), outer_ref_columns, spans: Spans::new() });
-    let plan = LogicalPlanBuilder::scan(ROWS, rows, None)?
-        .project(named.chain([column(NUMBER)]))?
-        .project([value.alias("quire:value"), column(NUMBER)])?
-        .sort([column(NUMBER).sort(true, false)])?
+    let plan = table_of_runs(outer, arrays)?
+        .project(named.chain([column(RUN)]))?
+        .project([value.alias("quire:value"), column(RUN)])?
+        .sort([column(RUN).sort(true, false)])?
         .build()?;
     let plan = analyzed(session, scalar_subqueries::apply(correlated_columns::apply(plan)?)?, &Weak::new())?;
     if contains_expression(&plan, is_call)? {

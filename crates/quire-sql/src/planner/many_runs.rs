@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use arrow::array::{ArrayRef, AsArray, UInt64Array};
 use arrow::compute::concat_batches;
-use arrow::datatypes::{DataType, Field, Schema, UInt64Type};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::common::{Column, Result};
@@ -56,14 +56,9 @@ pub(super) async fn rows(
 
 async fn at_once(session: &SessionState, subquery: &LogicalPlan, outer: Vec<ArrayRef>, any_row: bool) -> Result<Option<Vec<RecordBatch>>> {
     let count = outer.first().map_or(0, |values| values.len()) as u64;
-    let (fields, columns): (Vec<_>, Vec<Column>) = outer_references(subquery)?.into_iter().unzip();
-    let fields = fields.iter().zip(&outer).enumerate().map(|(at, (field, values))| {
-        field.as_ref().clone().with_name(outer_name(at)).with_data_type(values.data_type().clone()).with_nullable(true)
-    });
-    let schema = Arc::new(Schema::new(fields.chain([Field::new(RUN, DataType::UInt64, false)]).collect::<Vec<_>>()));
-    let numbers: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..count));
-    let runs = RecordBatch::try_new(schema.clone(), outer.into_iter().chain([numbers]).collect())?;
-    let runs = LogicalPlanBuilder::scan(RUN, provider_as_source(Arc::new(MemTable::try_new(schema, vec![vec![runs]])?)), None)?;
+    let read = outer_references(subquery)?;
+    let runs = table_of_runs(&read, &outer)?;
+    let columns: Vec<Column> = read.into_iter().map(|(_, column)| column).collect();
     let unqualified: Vec<Expr> =
         runs.schema().columns().into_iter().map(|column| Expr::Column(column.clone()).alias(column.name)).collect();
     let runs = AtOnce::new(runs.project(unqualified)?.build()?, &columns);
@@ -76,4 +71,15 @@ async fn at_once(session: &SessionState, subquery: &LogicalPlan, outer: Vec<Arra
     rows = rows.project(&(0..rows.num_columns() - 1).collect::<Vec<_>>())?;
     let start = |run: u64| numbers.partition_point(|number| *number < run);
     Ok(Some((0..count).map(|run| rows.slice(start(run), start(run + 1) - start(run))).collect()))
+}
+
+/// The values of the columns around a subquery as a table: a row for each run, with its number. The table is called as that column is.
+pub(super) fn table_of_runs(outer: &[(FieldRef, Column)], values: &[ArrayRef]) -> Result<LogicalPlanBuilder> {
+    let fields = outer.iter().zip(values).enumerate().map(|(at, ((field, _), values))| {
+        field.as_ref().clone().with_name(outer_name(at)).with_data_type(values.data_type().clone()).with_nullable(true)
+    });
+    let schema = Arc::new(Schema::new(fields.chain([Field::new(RUN, DataType::UInt64, false)]).collect::<Vec<_>>()));
+    let numbers: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..values.first().map_or(0, |values| values.len()) as u64));
+    let runs = RecordBatch::try_new(schema.clone(), values.iter().cloned().chain([numbers]).collect())?;
+    LogicalPlanBuilder::scan(RUN, provider_as_source(Arc::new(MemTable::try_new(schema, vec![vec![runs]])?)), None)
 }
