@@ -2,7 +2,7 @@
 //!
 //! For a condition that is not ANDed with the others the planner makes a join that marks rows, and takes the sub-query's column for two, one of the
 //! join's name and one without, if that column has no relation's name and is not made by the uppermost step, or by a cast there.
-//! It gets one here.
+//! It gets one here, and so does any such column of numbers.
 
 use std::sync::Arc;
 
