@@ -61,6 +61,8 @@ impl<'a> AtOnce<'a> {
     fn step(&mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         match plan {
             LogicalPlan::EmptyRelation(row) if row.produce_one_row => return Ok(Some(self.runs.clone())),
+            // A function in FROM that reads the row around.
+            LogicalPlan::Subquery(lateral) => return self.step(&lateral.subquery),
             LogicalPlan::Values(values) => return self.listed(values).map(Some),
             LogicalPlan::Union(union) => return self.one_after_another(union),
             LogicalPlan::Join(join) => return self.joined(join),
