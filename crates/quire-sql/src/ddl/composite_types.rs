@@ -102,13 +102,15 @@ pub(super) fn column_with(catalog: &Catalog, id: TypeId) -> Option<String> {
 /// Composite types with an attribute of a type, and the attribute's name.
 pub(super) fn attributes_of(catalog: &Catalog, id: TypeId) -> Vec<(Arc<TypeDef>, String)> {
     let of_type = |ty: &Arc<TypeDef>| {
-        let users = ty
-            .attributes()
-            .iter()
-            .filter(|attribute| !attribute.is_dropped && (attribute.ty.of_user() == Some(id) || attribute.domain == Some(id)));
+        let users = ty.attributes().iter().filter(|attribute| is_attribute_of(attribute, id));
         users.map(|attribute| (ty.clone(), attribute.name.clone())).collect::<Vec<_>>()
     };
     catalog.types.0.values().flat_map(of_type).collect()
+}
+
+/// Whether an attribute is of that type.
+pub(super) fn is_attribute_of(attribute: &AttributeDef, id: TypeId) -> bool {
+    !attribute.is_dropped && (attribute.ty.of_user() == Some(id) || attribute.domain == Some(id))
 }
 
 /// Where the attribute of that name is, if there is one.

@@ -198,9 +198,7 @@ impl StatementContext {
             }
             let functions = functions.iter().map(|function| function.id).collect();
             Box::pin(self.drop_functions(&functions, true, transaction)).await?;
-            for ty in types {
-                Box::pin(self.drop_type(&ty, true, transaction)).await?;
-            }
+            self.drop_together(types, true, transaction).await?;
             for name in extensions {
                 Box::pin(self.drop_users_of_extension(name, true, transaction)).await?;
                 let gone = CatalogChange::Extension { database: schema.database, name: name.clone(), was: Some(schema.id), now: None };

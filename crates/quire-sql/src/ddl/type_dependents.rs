@@ -11,7 +11,7 @@ use quire_types::{
 
 use crate::ddl::alter_table::{depended_on, drop_foreign_keys, foreign_keys_over};
 use crate::ddl::altered_definition::Alteration;
-use crate::ddl::composite_types::attributes_of;
+use crate::ddl::composite_types::{attributes_of, is_attribute_of};
 use crate::names::dependencies::described;
 use crate::names::functions::{makes_ranges, signature};
 use crate::names::materialized_views::relation_of;
@@ -44,6 +44,25 @@ fn uses_type(table: &TableDef, id: TypeId) -> bool {
     let of_column = |column: &ColumnDef| is_of(column, id) || column.default.as_deref().is_some_and(|sql| names_type(sql, id));
     table.columns.iter().any(of_column)
         || table.constraints.iter().any(|constraint| matches!(&constraint.kind, ConstraintKind::Check(sql) if names_type(sql, id)))
+}
+
+fn is_domain_over(ty: &TypeDef, id: TypeId) -> bool {
+    ty.domain().is_some_and(|domain| domain.over == Some(id) || values::oid_of(domain.ty) == id.0)
+}
+
+/// Types in the order in which they can be dropped: each before those that it is made with, and multiranges, which go with their ranges, last.
+pub(super) fn users_first(mut types: Vec<Arc<TypeDef>>) -> Vec<TypeId> {
+    let multiranges: Vec<_> = types.extract_if(.., |ty| matches!(ty.kind, TypeKind::Multirange(_))).collect();
+    let mut ordered = vec![];
+    loop {
+        let left = types.clone();
+        let is_used = |id| left.iter().any(|ty| is_domain_over(ty, id) || ty.attributes().iter().any(|part| is_attribute_of(part, id)));
+        let before = ordered.len();
+        ordered.extend(types.extract_if(.., |ty| !is_used(ty.id)));
+        if ordered.len() == before {
+            return ordered.into_iter().chain(types).chain(multiranges).map(|ty| ty.id).collect();
+        }
+    }
 }
 
 /// Drops an attribute of a composite type.
@@ -83,8 +102,7 @@ impl StatementContext {
         let views: Vec<Arc<ViewDef>> = catalog.views.values().filter(|view| names_type(&view.sql, id)).cloned().collect();
         users.extend(views.iter().map(|view| described(&catalog, &path, view.id)));
         // Domains over it.
-        let is_over = |ty: &&Arc<TypeDef>| ty.domain().is_some_and(|domain| domain.over == Some(id) || values::oid_of(domain.ty) == id.0);
-        let domains: Vec<Arc<TypeDef>> = catalog.types.0.values().filter(is_over).cloned().collect();
+        let domains: Vec<Arc<TypeDef>> = catalog.types.0.values().filter(|ty| is_domain_over(ty, id)).cloned().collect();
         users.extend(domains.iter().map(|ty| format!("type {}", shown(&catalog, &path, ty))));
         let attributes = attributes_of(&catalog, id);
         users.extend(attributes.iter().map(|(ty, name)| format!("column {name} of composite type {}", shown(&catalog, &path, ty))));
@@ -95,9 +113,7 @@ impl StatementContext {
             let lines: Vec<String> = users.iter().map(|user| format!("{user} depends on {what}")).collect();
             return Err(depended_on(what, &lines));
         }
-        for ty in &domains {
-            Box::pin(self.drop_type(ty, true, transaction)).await?;
-        }
+        Box::pin(self.drop_together(domains, true, transaction)).await?;
         self.drop_functions(&functions.iter().map(|function| function.id).collect(), true, transaction).await?;
         for (ty, name) in &attributes {
             without_attribute(ty.id, name, transaction)?;

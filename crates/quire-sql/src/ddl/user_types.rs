@@ -11,6 +11,7 @@ use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids::new_oid;
 use crate::ddl::composite_types;
+use crate::ddl::type_dependents::users_first;
 use crate::dml::response::Response;
 use crate::names::user_types::{missing_type, shown};
 use crate::planner::statement_context::StatementContext;
@@ -167,20 +168,37 @@ impl StatementContext {
         cascade: bool,
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
+        let mut types = vec![];
         for name in names {
             let path = self.search_path();
             if if_exists && self.resolver(transaction, &path).find_type(name)?.is_none() {
                 self.notice("NOTICE", "00000", format!("type \"{}\" does not exist, skipping", split(name)?.1));
                 continue;
             }
-            let ty = self.owned_type(name, transaction)?;
-            Box::pin(self.drop_type(&ty, cascade, transaction)).await?;
+            types.push(self.owned_type(name, transaction)?);
         }
+        self.drop_together(types, cascade, transaction).await?;
         Ok(Response::Complete("DROP TYPE".into()))
     }
 
+    /// Drops types of which some may be made with others.
+    pub(super) async fn drop_together(
+        &mut self,
+        types: Vec<Arc<TypeDef>>,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        for id in users_first(types) {
+            // With one before it, it may have gone, or lost an attribute.
+            if let Some(ty) = transaction.catalog().types.get(id).cloned() {
+                Box::pin(self.drop_type(&ty, cascade, transaction)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// 2BP01 while something is made with it, or with CASCADE that goes, too.
-    pub(crate) async fn drop_type(&mut self, ty: &Arc<TypeDef>, cascade: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+    async fn drop_type(&mut self, ty: &Arc<TypeDef>, cascade: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
         let path = self.search_path();
         let what = format!("type {}", shown(transaction.catalog(), &path, ty));
         if let SqlType::Multirange(RangeOver::User { range, .. }) = ty.sql_type()
