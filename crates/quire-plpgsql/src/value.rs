@@ -32,14 +32,14 @@ pub struct Scalar {
     pub ty: SqlType,
     /// As SQL writes it, for casts and messages. A domain keeps its name.
     pub name: Arc<str>,
-    /// Whether a cast to it checks more than the type.
-    pub is_domain: bool,
+    /// Whether a cast to that name does more than one to `ty`: a domain checks, `timestamp(0)` rounds.
+    pub has_own_cast: bool,
 }
 
 impl Scalar {
     /// A type that is no domain.
     pub fn of(ty: SqlType) -> Scalar {
-        Scalar { ty, name: ty.name().into(), is_domain: false }
+        Scalar { ty, name: ty.name().into(), has_own_cast: false }
     }
 
     /// Whether it is `refcursor`, which is a text by another name.

@@ -32,7 +32,7 @@ pub(super) fn unassigned(name: &str) -> Error {
 
 /// The value as that type has it, where that is plain.
 fn widened(value: &Value, to: &Scalar) -> Option<Value> {
-    if to.is_domain {
+    if to.has_own_cast {
         return None;
     }
     let datum = match (&value.datum, value.ty, to.ty) {

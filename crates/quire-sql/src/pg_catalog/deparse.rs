@@ -132,10 +132,7 @@ fn shown_type(ty: SqlType) -> String {
 
 /// `timestamp(3) with time zone`
 fn with_digits(ty: SqlType, written: &DataType) -> String {
-    let name = ty.name();
-    let Some(digits) = type_names::second_digits(written) else { return name };
-    let (first, rest) = name.split_at(name.find(' ').unwrap_or(name.len()));
-    format!("{first}({digits}){rest}")
+    type_names::second_digits(written).map_or_else(|| ty.name(), |digits| type_names::name_with_digits(ty, digits))
 }
 
 fn escaped(text: &str) -> String {

@@ -105,6 +105,13 @@ pub(crate) fn second_digits(data_type: &DataType) -> Option<u8> {
     }
 }
 
+/// `timestamp(3) with time zone`
+pub(crate) fn name_with_digits(ty: SqlType, digits: u8) -> String {
+    let name = ty.name();
+    let (first, rest) = name.split_at(name.find(' ').unwrap_or(name.len()));
+    format!("{first}({digits}){rest}")
+}
+
 /// The domain that a type of the syntax tree is.
 pub(crate) fn domain_of(data_type: &DataType) -> Option<TypeId> {
     let DataType::Custom(name, _) = data_type else { return None };

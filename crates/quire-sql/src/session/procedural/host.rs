@@ -179,12 +179,12 @@ impl Host for SessionHost<'_> {
 
     fn cast<'a>(&'a mut self, value: Value, to: &'a Scalar) -> BoxFuture<'a, Result<Value, Error>> {
         async move {
-            if let (Datum::Text(text), false) = (&value.datum, to.is_domain)
+            if let (Datum::Text(text), false) = (&value.datum, to.has_own_cast)
                 && let Some(text) = fitted(text, to.ty)?
             {
                 return Ok(Value { ty: to.ty, datum: Datum::Text(text) });
             }
-            if !to.is_domain
+            if !to.has_own_cast
                 && !matches!(value.datum, Datum::Row(_))
                 && let Some(computed) = self.cast_at_once(&value, to)?
             {

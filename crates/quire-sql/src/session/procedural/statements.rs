@@ -42,7 +42,7 @@ pub(super) fn selected(expr: Expr) -> Result<(Command, Origin), Error> {
 }
 
 pub(super) fn cast_to_named(value: &Value, to: &Scalar) -> Result<Expr, SqlError> {
-    let data_type = if to.is_domain { data_type(&to.name)? } else { ast_type(to.ty) };
+    let data_type = if to.has_own_cast { data_type(&to.name)? } else { ast_type(to.ty) };
     let given = match value.datum {
         Datum::Null => Expr::Value(Literal::Null.into()),
         _ => expression(value)?,

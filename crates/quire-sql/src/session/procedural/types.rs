@@ -15,7 +15,7 @@ use crate::session::procedural::sql_text::Text;
 use crate::syntax::ast::object_name;
 use crate::syntax::identifiers::{fold, missing_relation};
 use crate::syntax::parse;
-use crate::syntax::type_names::{domain_of, sql_type};
+use crate::syntax::type_names::{domain_of, name_with_digits, second_digits, sql_type};
 
 /// Types of PostgreSQL's that are another by their values.
 const KEPT_AS: [(&str, SqlType); 3] = [("refcursor", SqlType::Text), ("name", SqlType::Text), ("oid", SqlType::Int8)];
@@ -40,11 +40,11 @@ impl StatementContext {
             _ => {}
         }
         if let Some((name, ty)) = KEPT_AS.iter().find(|(name, _)| *name == bare) {
-            return Ok(Type::Scalar(Scalar { ty: *ty, name: (*name).into(), is_domain: false }));
+            return Ok(Type::Scalar(Scalar { ty: *ty, name: (*name).into(), has_own_cast: false }));
         }
         let data_type = self.types_named(vec![data_type(text)?])?.pop().ok_or_else(|| SqlError::internal("a type has got lost"))?;
         let ty = sql_type(&data_type)?;
-        Ok(described(ty, domain_of(&data_type), &catalog, &path))
+        Ok(with_second_digits(described(ty, domain_of(&data_type), &catalog, &path), second_digits(&data_type)))
     }
 
     /// `t.a%TYPE`
@@ -55,7 +55,7 @@ impl StatementContext {
         let missing = || SqlError::new("42703", format!("column \"{column}\" of relation \"{relation}\" does not exist"));
         if let Some(table) = resolver.find_table(&relation)? {
             let column = table.column_index(&column).map(|at| &table.columns[at]).ok_or_else(missing)?;
-            return Ok(described(column.ty, column.domain, resolver.catalog, resolver.search_path));
+            return Ok(with_second_digits(described(column.ty, column.domain, resolver.catalog, resolver.search_path), column.digits));
         }
         if let Some(view) = resolver.find_view(&relation)? {
             let (_, ty) = view.columns.iter().find(|(name, _)| *name == column).ok_or_else(missing)?;
@@ -102,11 +102,21 @@ pub(crate) fn described(ty: SqlType, domain: Option<TypeId>, catalog: &Catalog, 
     Type::Scalar(scalar(ty, domain, catalog, path))
 }
 
+/// `timestamp(0)` and its kind, where there are such digits.
+fn with_second_digits(ty: Type, digits: Option<u8>) -> Type {
+    match (ty, digits) {
+        (Type::Scalar(Scalar { ty, has_own_cast: false, .. }), Some(digits)) => {
+            Type::Scalar(Scalar { ty, name: name_with_digits(ty, digits).into(), has_own_cast: true })
+        }
+        (ty, _) => ty,
+    }
+}
+
 fn scalar(ty: SqlType, domain: Option<TypeId>, catalog: &Catalog, path: &[String]) -> Scalar {
     let of_domain = domain.and_then(|id| catalog.types.get(id)).map(|domain| user_types::shown(catalog, path, domain));
-    let is_domain = of_domain.is_some();
+    let has_own_cast = of_domain.is_some();
     let name = of_domain.unwrap_or_else(|| user_types::named(catalog, path, ty.name()));
-    Scalar { ty, name: name.into(), is_domain }
+    Scalar { ty, name: name.into(), has_own_cast }
 }
 
 /// A type as SQL writes it.
