@@ -19,6 +19,7 @@ use quire_walk::VisitMut;
 
 use crate::names::resolver::Resolver;
 use crate::names::rows_in_changes::returned;
+use crate::names::unnested_rows;
 use crate::names::whole_rows::name_of;
 use crate::postgres::relations;
 use crate::syntax::ast::{call, constraint, constraint_mut};
@@ -115,7 +116,7 @@ impl Written<'_> {
             },
             _ => None,
         };
-        SqlType::Composite(relation.map_or(TypeId::RECORD, TypeId::of_rows))
+        unnested_rows::row_type(factor).unwrap_or(SqlType::Composite(relation.map_or(TypeId::RECORD, TypeId::of_rows)))
     }
 
     /// The columns of a query's result; `None` if they are not known.

@@ -22,7 +22,7 @@ use crate::names::resolver::Resolver;
 use crate::names::shadowed_columns;
 use crate::names::{
     extension_functions, function_calls, function_relations, join_using, merge_clauses, misplaced_aggregates, outer_aggregates,
-    populated_records, reg_casts, row_expansion, rows_in_changes, user_types, whole_rows,
+    populated_records, reg_casts, row_expansion, rows_in_changes, unnested_rows, user_types, whole_rows,
 };
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
@@ -109,7 +109,7 @@ struct Names<'a> {
     called: Vec<Vec<String>>,
     /// Whether one of them is named where a value stands.
     names_row: bool,
-    /// Whether there is a `(row).*`.
+    /// Whether there is a `(row).*`, or an `unnest` in FROM that may be of rows.
     spreads_row: bool,
     /// Whether there is a MERGE.
     merges: bool,
@@ -432,6 +432,7 @@ impl VisitorMut for Names<'_> {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Self::Break> {
+        self.spreads_row |= unnested_rows::array_of(factor).is_some();
         flow(self.factor(factor))
     }
 

@@ -29,7 +29,7 @@ pub(super) fn relation_names(statement: &Statement) -> Vec<String> {
 }
 
 /// The relations of an UPDATE or a DELETE.
-fn changed_tables(statement: &Statement) -> Vec<&TableWithJoins> {
+pub(super) fn changed_tables(statement: &Statement) -> Vec<&TableWithJoins> {
     match statement {
         Statement::Update(update) => {
             let others = match &update.from {

@@ -143,7 +143,8 @@ impl StatementContext {
     }
 
     async fn columns_of(&self, statement: Statement, types: &[WireType]) -> Result<Option<Arc<Vec<OutputColumn>>>, SqlError> {
-        let statement = self.resolve(statement)?;
+        let given: Vec<Option<WireType>> = types.iter().copied().map(Some).collect();
+        let statement = self.resolve(bound_parameters::with_row_types(statement, &given))?;
         Ok(match &statement {
             Statement::Query(_) => {
                 let nulls = bound_parameters::with_nulls(statement.clone(), types);

@@ -57,7 +57,7 @@ impl Session {
         if !name.is_empty() {
             self.statement.settle(statement, &self.home())?;
         }
-        let mut resolved = self.statement.resolve(statement.as_ref().clone())?;
+        let mut resolved = self.statement.resolve(bound_parameters::with_row_types(statement.as_ref().clone(), parameters))?;
         // Its columns tell something, too.
         let wants = self.statement.wants(&resolved)?;
         self.statement.allows(&wants)?;

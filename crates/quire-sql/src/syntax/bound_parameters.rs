@@ -138,6 +138,20 @@ pub(crate) fn replace(statement: &mut impl VisitMut, with: impl Fn(usize) -> Exp
     });
 }
 
+/// The statement with casts around the parameters that are arrays of rows: what columns `unnest($1)` has is found before they are bound.
+pub(crate) fn with_row_types(mut statement: Statement, types: &[Option<WireType>]) -> Statement {
+    let row = |ty: &Option<WireType>| if let Some(WireType::Array(row @ SqlType::Composite(_))) = ty { Some(*row) } else { None };
+    if types.iter().any(|ty| row(ty).is_some()) {
+        let _: ControlFlow<()> = visit_expressions_mut(&mut statement, |expr| {
+            if let (Expr::Value(_), Some(row)) = (&*expr, parameter_number(expr).and_then(|n| row(types.get(n.checked_sub(1)?)?))) {
+                *expr = cast_to(expr.clone(), row.array());
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    statement
+}
+
 pub(crate) fn literal(value: &ParamValue, ty: WireType) -> Result<Expr, SqlError> {
     let scalar = match ty {
         WireType::Scalar(ty) => ty,
