@@ -30,7 +30,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
             "clock_timestamp",
             Volatility::Volatile,
             vec![form(&[], Gives::Is(Kind::Timestamptz), |call| {
-                let now = TimestampMicrosecondArray::from(vec![now(); call.rows]);
+                let now = TimestampMicrosecondArray::from_iter_values((0..call.rows).map(|_| now()));
                 Ok(Arc::new(now.with_data_type(SqlType::Timestamptz.arrow())) as ArrayRef)
             })],
         ),

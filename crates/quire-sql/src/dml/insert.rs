@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{Ident, Insert, OnInsert, SelectItem, SetExpr, Statement, With};
@@ -12,6 +13,7 @@ use quire_types::{ConstraintKind, PolicyCommand, TableDef};
 
 use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::column_defaults::{calling_defaults, fill_default};
+use crate::dml::drawn_numbers;
 use crate::dml::generated_columns::check_insert;
 use crate::dml::inserted_parts;
 use crate::dml::key_effects::KeyEffects;
@@ -31,6 +33,7 @@ use crate::syntax::ast::has_subquery;
 use crate::syntax::inserted_values::{each_by_itself, of_one_type, rows_as_selects, values_of_column};
 use crate::syntax::overriding;
 use crate::syntax::set_returning::makes_rows;
+use crate::table::unique_key::arrow_error;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -69,6 +72,9 @@ impl StatementContext {
         // What the names and values are about.
         let shown = relation.shown().clone();
         inserted_parts::as_whole(&mut insert, &shown)?;
+        if relation.view.is_none() {
+            drawn_numbers::in_order_of_columns(&mut insert, &shown)?;
+        }
         let mut targets = named_columns(&shown, &insert.columns)?;
         let put = Put { relation, alias: insert.table_alias.map(|a| a.alias), on: insert.on, returning: insert.returning };
         let Some(mut source) = insert.source else {
@@ -352,6 +358,18 @@ impl StatementContext {
 
     /// A query's batch as rows of the table: coerced, and the columns that it does not give filled with their defaults.
     pub(crate) async fn complete(&self, table: &TableDef, targets: &[usize], batch: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        if batch.num_rows() < 2 || !drawn_numbers::are_read_by_defaults(table, targets) {
+            return self.complete_by_columns(table, targets, batch).await;
+        }
+        let mut rows = vec![];
+        for row in 0..batch.num_rows() {
+            cancel::check()?;
+            rows.push(self.complete_by_columns(table, targets, &batch.slice(row, 1)).await?);
+        }
+        concat_batches(rows[0].schema_ref(), &rows).map_err(arrow_error)
+    }
+
+    async fn complete_by_columns(&self, table: &TableDef, targets: &[usize], batch: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let rows = batch.num_rows();
         let home = self.statement_home();
         let mut columns: Vec<ArrayRef> = Vec::with_capacity(table.columns.len());

@@ -10,6 +10,7 @@ pub(crate) mod copy_format;
 pub(crate) mod copy_in;
 pub(crate) mod copy_statement;
 pub(crate) mod deferred_constraints;
+mod drawn_numbers;
 pub(crate) mod exclusions;
 pub(crate) mod foreign_key_filters;
 mod foreign_key_values;

@@ -28,6 +28,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, ParamValue, WireType};
 use crate::base::settings::Planning;
+use crate::dml::drawn_numbers;
 use crate::dml::point_statements::{NamedKey, RowsByKey, compared, literal, plain_columns, plain_select, plain_values};
 use crate::dml::response::Response;
 use crate::dml::returning::Written;
@@ -154,7 +155,7 @@ impl Ready {
             return None;
         }
         let places = row.iter().zip(&targets).map(|(expr, &target)| match expr {
-            _ if is_default(expr) => None,
+            _ if is_default(expr) || drawn_numbers::reads(expr) => None,
             Expr::Function(_) if is_now(expr) => Some(Place::Began),
             // With parameters in it, it is computed by a plan.
             Expr::Function(_) => (!has_parameter(expr)).then(|| Place::Call(expr.clone())),

@@ -5,6 +5,9 @@
 
 mod condition;
 mod once;
+mod row_by_row;
+pub(crate) mod union_order;
+mod until_enough;
 mod window_rows;
 
 use std::any::Any;
@@ -89,6 +92,7 @@ pub(crate) struct Attend;
 
 impl PhysicalOptimizerRule for Attend {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = plan.transform_down(until_enough::told_of_limit)?.data;
         plan.transform_up(|node| {
             if (node.as_ref() as &dyn Any).is::<AttendedExec>() {
                 return Ok(Transformed::no(node));
@@ -105,7 +109,8 @@ impl PhysicalOptimizerRule for Attend {
                 || node.is::<NestedLoopJoinExec>()
                 || node.is::<SortMergeJoinExec>()
                 || node.is::<UnnestExec>()
-                || node.is::<SortExec>();
+                || node.is::<SortExec>()
+                || replacement(node.as_ref())?.is_some();
             Ok(if is_attended { Transformed::yes(Arc::new(AttendedExec::new(node, keeps)?)) } else { Transformed::no(node) })
         })
         .map(|plan| plan.data)
@@ -118,6 +123,11 @@ impl PhysicalOptimizerRule for Attend {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// What runs for an operator that would give other rows than PostgreSQL's, or do more, by working on batches in several partitions.
+fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    Ok(row_by_row::of(operator)?.or(until_enough::of(operator)?).or(union_order::of(operator)))
 }
 
 /// The bytes of a column's own values: of buffers that it shares with others, its part.
@@ -134,14 +144,18 @@ pub(crate) fn bytes_of(column: &ArrayRef) -> usize {
 pub(crate) struct AttendedExec {
     /// As it is in the plan.
     operator: Arc<dyn ExecutionPlan>,
-    /// What runs: the same, for a window function over rows that are counted, for a nested loop over a side that is read once.
+    /// What runs: the same, for a window function over rows that are counted, for a nested loop over a side that is read once. Or its
+    /// [`replacement`].
     runs: Arc<dyn ExecutionPlan>,
     keeps: Option<(Keeps, Accounts)>,
 }
 
 impl AttendedExec {
     fn new(operator: Arc<dyn ExecutionPlan>, keeps: Option<Keeps>) -> Result<AttendedExec> {
-        let Some(keeps) = keeps else { return Ok(AttendedExec { runs: once::asking_once(operator.clone())?, operator, keeps: None }) };
+        let Some(keeps) = keeps else {
+            let runs = replacement(operator.as_ref())?.map_or_else(|| once::asking_once(operator.clone()), Ok)?;
+            return Ok(AttendedExec { runs, operator, keeps: None });
+        };
         let accounts = Accounts::default();
         let counted = |input: &Arc<dyn ExecutionPlan>| -> Arc<dyn ExecutionPlan> {
             Arc::new(CountedExec { input: input.clone(), accounts: accounts.clone() })

@@ -16,7 +16,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream, execute_stream};
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::Statement;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -29,6 +29,7 @@ use quire_walk::{PlanWalk, Walk};
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
+use crate::execution::guarded_operators::union_order;
 use crate::execution::task_context::task_context;
 use crate::planner::column_origins;
 use crate::planner::column_pruning::NamedColumns;
@@ -329,7 +330,7 @@ pub(crate) fn run(
     let merges = has_hash_join(physical.as_ref());
     let running = task_context(&*context.state_ref().read());
     let started = threads::start_apart(|| {
-        let stream = execute_stream(physical.clone(), running)?;
+        let stream = union_order::execute(physical.clone(), running)?;
         begin_scans(&physical)?;
         Ok(stream)
     });
@@ -381,7 +382,7 @@ fn or_merged(
                     true => crate::planner::per_row_subqueries::of_optimized(&state, &plan).await?,
                     false => crate::planner::per_row_subqueries::physical_plan(&state, &plan, &context.state_weak_ref()).await?.0,
                 };
-                execute_stream(physical, task_context(&state)).map(StreamExt::boxed)
+                union_order::execute(physical, task_context(&state)).map(StreamExt::boxed)
             }
             Some(first) => Ok(stream::iter([first]).chain(stream).boxed()),
             None => Ok(stream::empty().boxed()),
