@@ -29,6 +29,11 @@ fn is_negative(constant: &Expr) -> bool {
     matches!(constant, Expr::Literal(ScalarValue::Int32(Some(..0)) | ScalarValue::Int64(Some(..0)), _))
 }
 
+/// Whether a function of this name is one of those.
+pub fn refuses_values(function: &str) -> bool {
+    BY_LAST.split(' ').chain(BY_ANY.split(' ')).any(|name| name == function)
+}
+
 fn may_fail(expr: &Expr) -> bool {
     let is_open = |operand: &Expr| !matches!(operand, Expr::Literal(..));
     let fails = |expr: &Expr| match expr {

@@ -29,8 +29,10 @@ pub(crate) fn wire_type_of(plan: &LogicalPlan, column: usize) -> Option<WireType
     match uncast(expr) {
         case @ Expr::Case(_) => value_type(case, below).map(WireType::of),
         Expr::AggregateFunction(call) if call.func.name() == "array_agg" => {
-            let (_, field) = call.params.args.first()?.to_field(input).ok()?;
-            match (wire_type(&field), SqlType::of_field(&field)) {
+            let item = call.params.args.first()?;
+            let (_, field) = item.to_field(input).ok()?;
+            let ty = if matches!(uncast(item), Expr::Case(_)) { value_type(item, below) } else { SqlType::of_field(&field) };
+            match (wire_type(&field), ty) {
                 (WireType::Name, _) => Some(WireType::Names),
                 // Of arrays it is one of the same items.
                 (array @ WireType::Array(_), _) => Some(array),
@@ -232,6 +234,7 @@ fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &LogicalPlan)> {
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Distinct(_) => origin(plan.inputs().first()?, column),
+        guard if quire_optimizer::is_guard(guard) => origin(guard.inputs().first()?, column),
         _ => None,
     }
 }

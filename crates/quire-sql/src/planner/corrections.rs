@@ -5,9 +5,9 @@ use datafusion::logical_expr::LogicalPlan;
 
 use crate::planner::per_row_subqueries::{self, State};
 use crate::planner::{
-    aggregates_in_order, computed_limits, correlated_columns, deep_laterals, exists_as_value, in_subqueries, intersect_except_all,
-    outer_values, repeated_keys, scalar_subqueries, set_operations, sought_constants, subqueries_below, ties, ungrouped_columns,
-    unneeded_sorts, untyped_literals, volatile_values, windows_in_order,
+    aggregates_in_order, computed_limits, correlated_columns, deep_laterals, exists_as_value, fenced_subqueries, in_subqueries,
+    intersect_except_all, outer_values, repeated_keys, scalar_subqueries, set_operations, sought_constants, subqueries_below, ties,
+    ungrouped_columns, unneeded_sorts, untyped_literals, volatile_values, windows_in_order,
 };
 
 /// The plan with all of them. A part that is to run for each row goes into a call, where no later one finds it: it gets those first.
@@ -26,6 +26,7 @@ pub(super) fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPla
         .and_then(below)
         .and_then(|plan| per_row_subqueries::apply(plan, session, &|plan| scalar_subqueries::uncorrelated(plan).and_then(in_order)))
         .and_then(last)
+        .and_then(fenced_subqueries::apply)
 }
 
 fn last(plan: LogicalPlan) -> Result<LogicalPlan> {

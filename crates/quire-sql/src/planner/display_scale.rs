@@ -17,6 +17,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::logical_plan::{Projection, SubqueryAlias};
 use datafusion::logical_expr::{BinaryExpr, Case, Cast, Expr, LogicalPlan, Operator};
 use quire_functions::functions::{CAST, exact, operators};
+use quire_optimizer::is_guard;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
@@ -91,7 +92,7 @@ fn writes_out(call: &ScalarFunction) -> bool {
 /// The plan with all digits in the numerics that it gives.
 fn of_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
     match plan {
-        LogicalPlan::Sort(_) | LogicalPlan::Limit(_) => {
+        _ if matches!(plan, LogicalPlan::Sort(_) | LogicalPlan::Limit(_)) || is_guard(&plan) => {
             plan.map_children(|input| of_columns(input).map(Transformed::yes)).map(|plan| plan.data)
         }
         LogicalPlan::SubqueryAlias(SubqueryAlias { input, alias, .. }) => {

@@ -22,6 +22,7 @@ pub(crate) mod enum_order;
 pub(crate) mod equal_floats;
 mod exact_operands;
 pub(crate) mod exists_as_value;
+mod fenced_subqueries;
 pub(crate) mod function_bodies;
 pub(crate) mod function_service;
 pub(crate) mod functional_dependencies;

@@ -5,6 +5,7 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
 
+use crate::syntax::casts::type_number;
 use crate::syntax::expressions::{case, either, is_null};
 use crate::syntax::identifiers::fold;
 
@@ -27,7 +28,11 @@ pub(crate) fn with_default(expr: &mut Expr) {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(count)) => either(is_there, is_null(count.clone())),
         _ => is_there,
     };
-    let shifted = with_arguments(call, vec![value.clone(), offset.clone()]);
+    let mut value = value.clone();
+    if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = &mut value {
+        type_number(value);
+    }
+    let shifted = with_arguments(call, vec![value, offset.clone()]);
     *expr = case([(is_there, shifted)], Some(default.clone()));
 }
 

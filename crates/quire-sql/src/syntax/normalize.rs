@@ -5,9 +5,10 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident,
-    JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Query, Select, SelectItem, SetExpr, SetOperator,
-    TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
+    self, BinaryOperator, CastKind, CteAsMaterialized, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
+    GroupByExpr, Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Offset, OffsetRows, Query,
+    Select, SelectItem, SetExpr, SetOperator, TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec,
+    WindowType, With,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
@@ -15,7 +16,7 @@ use quire_types::SqlType;
 use quire_walk::VisitMut;
 
 use crate::SqlError;
-use crate::syntax::ast::{call, has_subquery};
+use crate::syntax::ast::{call, has_subquery, number};
 use crate::syntax::balanced_conditions::balance;
 use crate::syntax::casts::{cast_parts, cast_to, integer_literal, type_number, typed_cast};
 use crate::syntax::column_names::{self, name_apart, name_derived};
@@ -27,9 +28,9 @@ use crate::syntax::sorted_namesakes;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{AVERAGED, CHOSEN, SUMMED, type_items};
 use crate::syntax::{
-    aggregates, array_forms, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows, names_beside_rows,
-    operator_forms, outer_columns, outer_values, quantified_subqueries, queries, quoted_counts, recursive_cte, session_calls,
-    set_returning, subquery_keys, user_calls, values_types,
+    aggregates, array_forms, filtered_arguments, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows,
+    names_beside_rows, operator_forms, outer_columns, outer_values, quantified_subqueries, queries, quoted_counts, recursive_cte,
+    session_calls, set_returning, shadowed_ctes, subquery_keys, user_calls, values_types,
 };
 use crate::values::Home;
 
@@ -47,7 +48,7 @@ const SHIFTING: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_va
 ///
 /// `typed_values` is off for the rows of an INSERT, whose types are the table's.
 pub(crate) fn rewrite(tree: &mut impl VisitMut, typed_values: bool) -> Result<(), SqlError> {
-    let mut rewriter = Rewriter { typed_values, relations: vec![], within: 0, needs_operators: false, calls_users: false };
+    let mut rewriter = Rewriter { typed_values, relations: vec![], ctes: vec![], within: 0, needs_operators: false, calls_users: false };
     if let ControlFlow::Break(error) = tree.visit(&mut rewriter) {
         return Err(error);
     }
@@ -64,6 +65,8 @@ struct Rewriter {
     typed_values: bool,
     /// What the relations of the selects under way are called, innermost last.
     relations: Vec<Vec<outer_columns::Called>>,
+    /// Likewise the WITH queries of the queries under way.
+    ctes: Vec<Vec<String>>,
     /// How many expressions and relations with LATERAL are under way: a query within one may read columns outside it.
     within: usize,
     /// Whether there is what only `operators` can plan.
@@ -76,6 +79,7 @@ impl VisitorMut for Rewriter {
     type Break = SqlError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
+        self.ctes.push(shadowed_ctes::name_apart(query, &self.ctes));
         if self.within > 0 {
             outer_columns::as_computed(query);
         }
@@ -95,11 +99,18 @@ impl VisitorMut for Rewriter {
             name_derived(&mut cte.query);
             column_names::complete_aliases(&mut cte.alias, &cte.query);
         }
+        query.with.iter_mut().for_each(materialized_as_offset);
         query.with.iter_mut().for_each(recursive_cte::separate);
-        match whole_limits(query).and_then(|()| named_windows::complete(query)).and_then(|()| self.body(&mut query.body)) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
+        if let Err(error) = whole_limits(query).and_then(|()| named_windows::complete(query)).and_then(|()| self.body(&mut query.body)) {
+            return ControlFlow::Break(error);
         }
+        outer_columns::name_in_keys(query, &mut self.relations);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<SqlError> {
+        self.ctes.pop();
+        ControlFlow::Continue(())
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<SqlError> {
@@ -134,6 +145,7 @@ impl VisitorMut for Rewriter {
         session_calls::rewrite(expr);
         array_forms::type_nulls(expr);
         quoted_counts::unquote(expr);
+        filtered_arguments::hold_back(expr);
         if let Err(error) = user_calls::gather(expr) {
             return ControlFlow::Break(error);
         }
@@ -184,7 +196,8 @@ impl Rewriter {
         match body {
             SetExpr::Select(select) => self.select(select),
             SetExpr::Values(values)
-                if values.rows.iter().flat_map(|row| row.iter()).any(|item| !matches!(item, Expr::Value(_)) && has_subquery(item)) =>
+                if values.rows.iter().flat_map(|row| row.iter()).any(|item| !matches!(item, Expr::Value(_)) && has_subquery(item))
+                    || self.typed_values && values_types::may_be_mixed(values) =>
             {
                 *body = rows_as_selects(values);
                 self.body(body)
@@ -276,6 +289,18 @@ fn whole_limits(query: &mut Query) -> Result<(), SqlError> {
         }
     }
     Ok(())
+}
+
+/// `OFFSET 0` for MATERIALIZED, which a plan does not tell: see `planner::fenced_subqueries`.
+fn materialized_as_offset(with: &mut With) {
+    for cte in with.cte_tables.iter_mut().filter(|cte| cte.materialized == Some(CteAsMaterialized::Materialized)) {
+        let reads =
+            matches!(*cte.query.body, SetExpr::Select(_)) || !with.recursive && matches!(*cte.query.body, SetExpr::SetOperation { .. });
+        if reads && cte.query.limit_clause.is_none() && cte.query.fetch.is_none() {
+            let offset = Some(Offset { value: number(0), rows: OffsetRows::None });
+            cte.query.limit_clause = Some(LimitClause::LimitOffset { limit: None, offset, limit_by: vec![] });
+        }
+    }
 }
 
 fn relation(factor: &mut TableFactor) -> Result<(), SqlError> {

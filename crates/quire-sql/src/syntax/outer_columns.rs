@@ -7,9 +7,9 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, TableAlias, TableFactor,
-    TableWithJoins, Visitor,
+    TableWithJoins, Visitor, VisitorMut,
 };
-use quire_walk::{Visit, visit_expressions};
+use quire_walk::{Visit, VisitMut, visit_expressions};
 
 use crate::syntax::ast::has_subquery;
 use crate::syntax::column_names::{item_name, parts, sorted_columns};
@@ -19,14 +19,14 @@ use crate::syntax::grouping::meant;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
 
-/// The schema that stands before such names.
+/// The schema that stands before the names of those.
 const OUTER: &str = "quire:outer";
 
 /// What a relation is called.
 pub(crate) struct Called {
     name: String,
-    /// Whether the planner knows it without a schema.
-    is_bare: bool,
+    /// `None` if the planner knows it without one.
+    schema: Option<String>,
 }
 
 /// What the relations of a select are called.
@@ -58,7 +58,8 @@ fn gather(table: &TableWithJoins, names: &mut Vec<Called>) {
         match factor {
             TableFactor::Table { name, alias, .. } => {
                 let own = name.0.last().and_then(|part| part.as_ident()).filter(|_| alias.is_none());
-                names.extend(own.map(|own| Called { name: fold(own), is_bare: name.0.len() == 1 }));
+                let schema = || name.0.iter().nth_back(1).and_then(|part| part.as_ident()).map(fold);
+                names.extend(own.map(|own| Called { name: fold(own), schema: schema() }));
                 names.extend(called(alias.as_ref()));
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
@@ -74,7 +75,7 @@ fn gather(table: &TableWithJoins, names: &mut Vec<Called>) {
 }
 
 fn called(alias: Option<&TableAlias>) -> Option<Called> {
-    alias.map(|alias| Called { name: fold(&alias.name), is_bare: true })
+    alias.map(|alias| Called { name: fold(&alias.name), schema: None })
 }
 
 /// Writes a column's name in three parts, if its relation is one of a select around the innermost.
@@ -82,10 +83,10 @@ pub(crate) fn name(expr: &mut Expr, relations: &[Vec<Called>]) {
     let (Expr::CompoundIdentifier(parts), Some((inner, outer))) = (expr, relations.split_last()) else { return };
     let [relation, _] = parts.as_slice() else { return };
     let name = fold(relation);
-    let of = |relations: &Vec<Called>| relations.iter().find(|called| called.name == name).map(|called| called.is_bare);
+    let is_it = |called: &&Called| called.name == name;
     // The innermost of that name is meant.
-    if of(inner).is_none() && outer.iter().rev().find_map(of) == Some(true) {
-        let mut schema = Ident::with_quote('"', OUTER);
+    if let (None, Some(meant)) = (inner.iter().find(is_it), outer.iter().rev().flatten().find(is_it)) {
+        let mut schema = Ident::with_quote('"', meant.schema.as_deref().unwrap_or(OUTER));
         schema.span = relation.span;
         parts.insert(0, schema);
     }
@@ -140,13 +141,45 @@ pub(crate) fn name_in_order(query: &mut Query, is_value: fn(&Expr) -> bool) {
     let is_value = |expr: &Expr| is_value(expr) || grouped.contains(&expr);
     for key in keys {
         let mut within = Within { outer: relations(select), inner: vec![], found: vec![], is_value: &is_value, values: 0 };
-        let _: ControlFlow<()> = key.expr.visit(&mut within);
+        let _: ControlFlow<()> = Visit::visit(&key.expr, &mut within);
         if within.found.is_empty() {
             continue;
         }
         let is_neither = |column| Expr::IsNull(Box::new(Expr::Nested(Box::new(Expr::IsNull(Box::new(column))))));
         let never = all_of(within.found.into_iter().map(is_neither), BinaryOperator::Or);
         key.expr = case([(never, null())], Some(taken(&mut key.expr)));
+    }
+}
+
+/// Does [`name`] for ORDER BY, which sees the relations of its select and is no part of it. `around` are those further out.
+pub(crate) fn name_in_keys(query: &mut Query, around: &mut Vec<Vec<Called>>) {
+    if let (SetExpr::Select(select), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) =
+        (query.body.as_ref(), &mut query.order_by)
+    {
+        around.push(relations(select));
+        let _: ControlFlow<()> = keys.iter_mut().try_for_each(|key| VisitMut::visit(&mut key.expr, &mut Naming(around)));
+        around.pop();
+    }
+}
+
+struct Naming<'a>(&'a mut Vec<Vec<Called>>);
+
+impl VisitorMut for Naming<'_> {
+    type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.0.push(relations(select));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, _: &mut Select) -> ControlFlow<()> {
+        self.0.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        name(expr, self.0);
+        ControlFlow::Continue(())
     }
 }
 

@@ -5,10 +5,12 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, ObjectName, ObjectNamePart,
 };
+use quire_optimizer::is_varying;
 use quire_types::{Catalog, FunctionId, FunctionVolatility};
 use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
+use crate::syntax::identifiers::fold;
 
 /// Before the id.
 pub(crate) const PREFIX: &str = quire_optimizer::USER_FUNCTION;
@@ -57,6 +59,16 @@ pub(crate) fn gather(expr: &mut Expr) -> Result<(), SqlError> {
         within_group: vec![],
     });
     Ok(())
+}
+
+/// Whether an expression may give something else when it is asked again: it calls one, or `random()` and its kind.
+pub(crate) fn may_vary(expr: &Expr) -> bool {
+    let varies = |name: &ObjectName| name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| is_varying(&fold(name)));
+    let found = visit_expressions(expr, |expr| match expr {
+        Expr::Function(call) if called(&call.name).is_some() || varies(&call.name) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 /// Whether an expression calls one.

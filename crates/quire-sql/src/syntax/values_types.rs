@@ -7,10 +7,14 @@ use datafusion::sql::sqlparser::ast::{DataType, Expr, UnaryOperator, Value, Valu
 use quire_functions::functions::written_scale;
 use quire_types::SqlType;
 
-use crate::syntax::ast::call;
+use crate::syntax::ast::{call, is_row};
 use crate::syntax::casts::{cast, cast_parts, cast_to};
 use crate::syntax::column_names::is_column;
 use crate::syntax::type_names::sql_type;
+use crate::syntax::user_calls::may_vary;
+
+/// Rows that are worth a query each: one is planned in a fifth of a millisecond.
+const QUERIES_MAX: usize = 64;
 
 static INTERVAL: DataType = DataType::Interval { fields: None, precision: None };
 
@@ -33,16 +37,16 @@ enum Said {
 pub(crate) fn agree(values: &mut Values) {
     let columns = values.rows.iter().map(|row| row.len()).min().unwrap_or_default();
     for column in 0..columns {
+        if let Some(data_type) = of_floats(values, column) {
+            values.rows.iter_mut().for_each(|row| row[column] = cast(row[column].clone(), data_type.clone()));
+            continue;
+        }
         if values.rows.iter().any(|row| is_exact(&row[column])) || have_other_digits(values, column) || would_be_rounded(values, column) {
             let numbers = values.rows.iter_mut().map(|row| &mut row[column]).filter(|item| of_item(item).0 != Said::Null);
             for item in numbers {
                 let number = if is_quoted(item) { cast_to(item.clone(), SqlType::NUMERIC) } else { item.clone() };
                 *item = call("quire_exact", vec![number]);
             }
-            continue;
-        }
-        if let Some(data_type) = of_floats(values, column) {
-            values.rows.iter_mut().for_each(|row| row[column] = cast(row[column].clone(), data_type.clone()));
             continue;
         }
         let said: Vec<Said> = values.rows.iter().map(|row| of_item(&row[column]).0).collect();
@@ -78,6 +82,32 @@ pub(crate) fn agree(values: &mut Values) {
                 _ => {}
             }
         }
+    }
+}
+
+/// Whether a column may have values of several types, of which the text does not tell all: `VALUES (price), (sqrt(2)), (0)`. The planner would
+/// make numerics of floats, and refuse NULL beside a table's `jsonb`. Queries under UNION ALL meet as they should.
+pub(crate) fn may_be_mixed(values: &Values) -> bool {
+    let columns = values.rows.first().map_or(0, |row| row.len());
+    let may_mix = |column: usize| {
+        let items = || values.rows.iter().map(|row| &row[column]);
+        items().any(is_column) || items().any(|item| of_item(item).0 == Said::Unknown) && items().all(may_be_number)
+    };
+    // Those queries run at the same time.
+    let is_in_turn = || values.rows.iter().flat_map(|row| row.iter()).any(may_vary);
+    (2..=QUERIES_MAX).contains(&values.rows.len())
+        && values.rows.iter().all(|row| row.len() == columns)
+        && (0..columns).any(may_mix)
+        && !is_in_turn()
+}
+
+fn may_be_number(item: &Expr) -> bool {
+    use SqlType::{Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
+    match (item, of_item(item).1) {
+        (_, Some(ty)) => matches!(sql_type(ty), Ok(Float4 | Float8 | Int2 | Int4 | Int8 | Numeric { .. } | Exact(_))),
+        (Expr::Value(value), _) => matches!(value.value, Value::Number(..) | Value::Null),
+        (Expr::Function(call), _) => !is_row(&call.name),
+        _ => !matches!(item, Expr::Array(_) | Expr::Tuple(_)),
     }
 }
 
