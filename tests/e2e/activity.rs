@@ -197,6 +197,17 @@ async fn the_use_of_tables_and_indexes_is_counted() -> Result<()> {
     answers(&client, tables, &["0 0 0 0 0 0 0 19999 2"]).await
 }
 
+/// Where that plan fails, each run is made by itself, and no answer tells.
+#[tokio::test]
+async fn the_runs_of_a_subquery_read_their_table_once() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t AS SELECT i AS id, i % 50 AS k FROM generate_series(1, 1000) AS s(i)").await?;
+    let last = "SELECT sum(id) FROM generate_series(0, 49) AS g, LATERAL (SELECT id FROM t WHERE k = g ORDER BY id DESC LIMIT 2) AS l";
+    answers(&client, last, &["95050"]).await?;
+    answers(&client, "SELECT seq_scan FROM pg_stat_user_tables", &["1"]).await
+}
+
 #[tokio::test]
 async fn a_binary_cursor_gives_binary_rows_to_a_simple_query() -> Result<()> {
     let quire = Quire::dev().await?;
