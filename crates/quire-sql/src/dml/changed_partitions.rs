@@ -24,6 +24,7 @@ use crate::dml::partition_rows::{Spread, as_rows_of};
 use crate::dml::returning::{Returning, Written};
 use crate::dml::triggers::Triggers;
 use crate::dml::update_delete::{RowChange, Target};
+use crate::dml::upserted_rows::Upserted;
 use crate::names::merge_clauses::is_matched;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -54,24 +55,25 @@ impl StatementContext {
     }
 
     /// Likewise with ON CONFLICT: a row can only meet others of its partition.
-    pub(crate) async fn insert_on_conflict_in_parts(
+    pub(super) async fn insert_on_conflict_in_parts(
         &mut self,
         table: &Arc<TableDef>,
         alias: &Ident,
         batches: Vec<RecordBatch>,
         on: OnConflict,
         transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let mut written = vec![];
+    ) -> Result<Upserted, SqlError> {
+        let mut written = Upserted::default();
         let scope = self.cell.get();
         for Spread { table: part, rows, places } in self.all_spread(table, batches, transaction)? {
             self.cell.set(scope.clone());
             let target = self.target_of(part.clone(), Some(alias.clone()));
             let on = OnConflict { conflict_target: conflict_target(on.conflict_target.clone(), table, &part, transaction)?, ..on.clone() };
-            let rows = Box::pin(self.insert_on_conflict(target, vec![rows], on, transaction)).await?;
-            written.push((shown(&rows, &part, table)?, places));
+            let Upserted { rows, origins } = Box::pin(self.insert_on_conflict(target, vec![rows], on, transaction)).await?;
+            written.rows.push(shown(&rows, &part, table)?);
+            written.origins.extend(origins.into_iter().map(|(number, has_met)| (u64::from(places.value(number as usize)), has_met)));
         }
-        in_their_order(table, written)
+        Ok(written)
     }
 
     fn all_spread(&self, table: &Arc<TableDef>, batches: Vec<RecordBatch>, transaction: &Transaction) -> Result<Vec<Spread>, SqlError> {

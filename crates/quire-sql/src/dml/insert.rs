@@ -19,7 +19,7 @@ use crate::dml::inserted_parts;
 use crate::dml::key_effects::KeyEffects;
 use crate::dml::point_statements::in_batches;
 use crate::dml::policy_checks::Checked;
-use crate::dml::returning::{Returning, Written};
+use crate::dml::returning::{Replaced, Returning, Written};
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
 use crate::dml::triggers::{Triggers, has_triggers};
 use crate::names::columns::{inserted_relation, named_columns};
@@ -171,21 +171,21 @@ impl StatementContext {
             self.check_policies(checks.as_ref(), rows).await?;
         }
         let alias = alias.unwrap_or_else(|| Ident::with_quote('"', &shown.name));
-        let mut replaced = 0;
-        let written = match on {
+        let (written, replaced) = match on {
             Some(OnInsert::OnConflict(_)) if table.is_partitioned() && view.is_some() => {
                 return Err(SqlError::unsupported("ON CONFLICT through a view of a partitioned table"));
             }
-            Some(OnInsert::OnConflict(on)) if table.is_partitioned() => {
-                self.insert_on_conflict_in_parts(&table, &alias, rows, on, transaction).await?
-            }
             Some(OnInsert::OnConflict(on)) => {
-                let target = self.target_of(table.clone(), Some(alias.clone())).through(relation.view.clone());
-                let written = self.insert_on_conflict(target, rows, on, transaction).await?;
-                replaced = written.iter().rev().skip(1).map(RecordBatch::num_rows).sum();
-                written
+                let written = if table.is_partitioned() {
+                    self.insert_on_conflict_in_parts(&table, &alias, rows, on, transaction).await?
+                } else {
+                    let target = self.target_of(table.clone(), Some(alias.clone())).through(relation.view.clone());
+                    self.insert_on_conflict(target, rows, on, transaction).await?
+                };
+                let (written, replaced) = written.in_order(&table)?;
+                (written, Replaced::Each(replaced))
             }
-            _ => self.insert_batches(&table, rows, "INSERT", transaction).await?,
+            _ => (self.insert_batches(&table, rows, "INSERT", transaction).await?, Replaced::All(false)),
         };
         let count = written.iter().map(|batch| batch.num_rows() as u64).sum();
         let mut seen = vec![];
@@ -205,7 +205,7 @@ impl StatementContext {
         let table = self.insert_table(insert)?;
         let own_name = || Ident::with_quote('"', &table.name);
         let alias = insert.table_alias.as_ref().map_or_else(own_name, |a| a.alias.clone());
-        Ok(Some(Returning { table, alias, items: items.clone(), joined: vec![], replaced: 0 }))
+        Ok(Some(Returning { table, alias, items: items.clone(), joined: vec![], replaced: Replaced::All(false) }))
     }
 
     /// Writes a query's rows; `targets` are the table positions of the query's columns.

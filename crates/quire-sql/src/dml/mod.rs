@@ -39,3 +39,4 @@ pub(crate) mod subscript_assignments;
 pub(crate) mod table_writer;
 pub(crate) mod triggers;
 pub(crate) mod update_delete;
+mod upserted_rows;

@@ -24,6 +24,7 @@ use crate::dml::policy_checks::Checked;
 use crate::dml::table_writer::TableWriter;
 use crate::dml::triggers::chosen;
 use crate::dml::update_delete::{self, ChangedColumns, Target};
+use crate::dml::upserted_rows::Upserted;
 use crate::names::planner_schema::ViewRows;
 use crate::names::updatable_views::ChangedView;
 use crate::planner::changed_views::{own_name, rows_of_view};
@@ -44,15 +45,14 @@ pub(crate) const POSITION: &str = "quire:position";
 const EXCLUDED: &str = "excluded";
 
 impl StatementContext {
-    /// Inserts rows, or does what the clause says about those that conflict. The rows that were changed, as they are now, and in the last
-    /// batch those that were inserted.
-    pub(crate) async fn insert_on_conflict(
+    /// Inserts rows, or does what the clause says about those that conflict.
+    pub(super) async fn insert_on_conflict(
         &mut self,
         target: Target,
         rows: Vec<RecordBatch>,
         on: OnConflict,
         transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
+    ) -> Result<Upserted, SqlError> {
         let table = target.def.clone();
         let conflict_target = match &target.view {
             Some(view) => on.conflict_target.map(|columns| columns_below(view, columns)),
@@ -61,7 +61,9 @@ impl StatementContext {
         if target.view.as_ref().is_some_and(|view| view.is_triggered) {
             // Nothing is unique there.
             arbiters(&table, vec![], conflict_target.as_ref(), matches!(on.action, OnConflictAction::DoUpdate(_)))?;
-            return Box::pin(self.insert_instead(&table, rows, transaction)).await;
+            let rows = Box::pin(self.insert_instead(&table, rows, transaction)).await?;
+            let count = rows.iter().map(|rows| rows.num_rows() as u64).sum();
+            return Ok(Upserted { rows, origins: (0..count).map(|number| (number, false)).collect() });
         }
         let mut rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
         let operations = match on.action {
@@ -70,9 +72,11 @@ impl StatementContext {
         };
         let mut triggers = self.triggers(&table, &[], transaction)?;
         self.begin_triggers(triggers.as_ref(), &operations, transaction).await?;
+        // The numbers that the rows had when they were given.
+        let mut given: Vec<u64> = (0..rows.num_rows() as u64).collect();
         if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Insert)) {
-            let (_, changed) = self.before_rows(triggers, Operation::Insert, (None, Some(rows.clone())), transaction).await?;
-            rows = changed.unwrap_or(rows);
+            let (stays, changed) = self.before_rows(triggers, Operation::Insert, (None, Some(rows.clone())), transaction).await?;
+            (rows, given) = (changed.unwrap_or(rows), staying(given, &stays));
         }
         let updates = matches!(on.action, OnConflictAction::DoUpdate(_));
         let excluding = excluding_arbiters(&table, conflict_target.as_ref(), updates)?;
@@ -85,7 +89,7 @@ impl StatementContext {
         // Also those that will meet a row.
         writer.check(&rows)?;
         let mut met = RoaringTreemap::new();
-        let mut changed = vec![];
+        let mut written = Upserted::default();
         match on.action {
             OnConflictAction::DoNothing => {
                 for key in &keys {
@@ -120,17 +124,19 @@ impl StatementContext {
                 triggers.iter_mut().for_each(|triggers| triggers.setting(&set));
                 for batch in self.meet(&target, &rows, key, more).await? {
                     met.extend(numbers(&batch, 0));
-                    let Some(Met { ids, mut before, mut after }) = change_met(&columns, &table, &batch, &mut writer)? else { continue };
+                    let Some(Met { mut new, ids, mut before, mut after }) = change_met(&columns, &table, &batch, &mut writer)? else {
+                        continue;
+                    };
                     if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Update)) {
                         let rows = (Some(before.clone()), Some(after.clone()));
                         let (stays, changed) = self.before_rows(triggers, Operation::Update, rows, transaction).await?;
                         writer.keep(ids.iter().zip(stays.iter()).filter(|(_, stays)| *stays != Some(true)).map(|(id, _)| *id));
-                        (before, after) = (chosen(&before, &stays)?, changed.unwrap_or(after));
+                        (new, before, after) = (staying(new, &stays), chosen(&before, &stays)?, changed.unwrap_or(after));
                     }
                     writer.effects.changed(&before, Some(&after))?;
                     self.check_policies(checks.as_ref(), &after).await?;
                     triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Update, Some(&before), Some(&after)));
-                    changed.push(after);
+                    written.add(after, new.into_iter().map(|number| given[number as usize]), true);
                 }
                 // What was there, and was left as it is, may be met again.
                 if key.repeats(&without(&rows, &met)?)? {
@@ -140,13 +146,13 @@ impl StatementContext {
         }
         let fresh = without(&rows, &met)?;
         triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Insert, None, Some(&fresh)));
-        changed.push(fresh);
-        for batch in &changed {
+        written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| given), false);
+        for batch in &written.rows {
             writer.push(batch.clone()).await?;
         }
         self.finish_write(&table, writer, "INSERT", transaction).await?;
         self.end_triggers(triggers, &operations, transaction).await?;
-        Ok(changed)
+        Ok(written)
     }
 
     /// The target's rows that have a new row's key: new row's number, row id, the target's columns, `more`.
@@ -335,6 +341,8 @@ fn actions(target: &Target, update: DoUpdate) -> Result<(Vec<usize>, Vec<Expr>),
 
 /// Rows that new ones have met, and what becomes of them.
 struct Met {
+    /// The numbers of the new ones.
+    new: Vec<u64>,
     ids: Vec<u64>,
     before: RecordBatch,
     after: RecordBatch,
@@ -350,7 +358,7 @@ fn change_met(columns: &ChangedColumns, table: &TableDef, found: &RecordBatch, w
     if found.num_rows() == 0 {
         return Ok(None);
     }
-    let ids = numbers(&found, 1);
+    let (new, ids) = (numbers(&found, 0), numbers(&found, 1));
     for id in &ids {
         if writer.delete([*id]) == 0 {
             return Err(twice());
@@ -361,7 +369,12 @@ fn change_met(columns: &ChangedColumns, table: &TableDef, found: &RecordBatch, w
     let found = found.project(&keep).map_err(|e| SqlError::internal(e.to_string()))?;
     let before = update_delete::table_rows(&table.arrow_schema_nullable(), found.columns()[1..=width].to_vec())?;
     let after = columns.replaced(&found)?;
-    Ok(Some(Met { ids, before, after }))
+    Ok(Some(Met { new, ids, before, after }))
+}
+
+/// The numbers of the rows that triggers have not left out.
+fn staying(numbers: Vec<u64>, stays: &BooleanArray) -> Vec<u64> {
+    numbers.into_iter().zip(stays).filter(|(_, stays)| *stays == Some(true)).map(|(number, _)| number).collect()
 }
 
 fn twice() -> SqlError {

@@ -31,8 +31,13 @@ pub(crate) struct Returning {
     pub(crate) items: Vec<SelectItem>,
     /// FROM's or USING's relations, which it may name too.
     pub(crate) joined: Vec<Joined>,
-    /// How many of the first rows are gone, or have taken the place of one that ON CONFLICT met.
-    pub(crate) replaced: usize,
+    pub(crate) replaced: Replaced,
+}
+
+/// Whether rows are gone, or have taken the place of one that ON CONFLICT met.
+pub(crate) enum Replaced {
+    All(bool),
+    Each(Vec<bool>),
 }
 
 impl Returning {
@@ -112,7 +117,7 @@ impl StatementContext {
         }
         let origins = origins(&items, &table);
         let (items, (schema, rows)) = match returning_system::renamed(&items, &table, &alias)? {
-            Some(items) => (items, returning_system::beside(&table, rows, replaced)?),
+            Some(items) => (items, returning_system::beside(&table, rows, &replaced)?),
             None => (items, (schema, rows)),
         };
         let rows = rows.into_iter().map(|batch| RecordBatch::try_new(schema.clone(), batch.columns().to_vec()));

@@ -12,6 +12,7 @@ use quire_types::{SqlType, TableDef};
 use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
+use crate::dml::returning::Replaced;
 use crate::syntax::ast::has_subquery;
 use crate::syntax::column_names::{item_name, parts};
 use crate::syntax::expressions::column_of;
@@ -58,8 +59,8 @@ pub(super) fn renamed(items: &[SelectItem], table: &TableDef, alias: &Ident) -> 
     Ok(is_named.then_some(renamed))
 }
 
-/// The table's rows with the two columns behind their own. The first `replaced` of them have another row's place, or are gone.
-pub(super) fn beside(table: &TableDef, rows: Vec<RecordBatch>, replaced: usize) -> Result<(SchemaRef, Vec<RecordBatch>), SqlError> {
+/// The table's rows with the two columns behind their own.
+pub(super) fn beside(table: &TableDef, rows: Vec<RecordBatch>, replaced: &Replaced) -> Result<(SchemaRef, Vec<RecordBatch>), SqlError> {
     let system = [SqlType::Oid.field(TABLE_OID, false), SqlType::Int8.field(REPLACED, false)].map(Arc::new);
     let schema = Arc::new(Schema::new(table.arrow_schema_nullable().fields().iter().cloned().chain(system).collect::<Vec<_>>()));
     let mut first = 0;
@@ -67,7 +68,10 @@ pub(super) fn beside(table: &TableDef, rows: Vec<RecordBatch>, replaced: usize) 
         let numbers = first..first + batch.num_rows();
         first = numbers.end;
         let oids = Int64Array::from_value(table.id.0.into(), numbers.len());
-        let flags = Int64Array::from_iter_values(numbers.map(|number| i64::from(number < replaced)));
+        let flags = match replaced {
+            Replaced::All(all) => Int64Array::from_value(i64::from(*all), numbers.len()),
+            Replaced::Each(each) => Int64Array::from_iter_values(each[numbers].iter().copied().map(i64::from)),
+        };
         let columns = batch.columns().iter().cloned().chain([Arc::new(oids) as ArrayRef, Arc::new(flags)]);
         RecordBatch::try_new(schema.clone(), columns.collect()).map_err(arrow_error)
     };

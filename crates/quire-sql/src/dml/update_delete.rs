@@ -25,7 +25,7 @@ use crate::base::result::{OutputColumn, WireType};
 use crate::dml::generated_columns::{StoredColumns, stored_positions};
 use crate::dml::point_statements::RowsByKey;
 use crate::dml::policy_checks::{Checked, PolicyChecks};
-use crate::dml::returning::{Returning, Written};
+use crate::dml::returning::{Replaced, Returning, Written};
 use crate::dml::returning_from::relations;
 use crate::dml::set_clause::{apart, assigned};
 use crate::dml::triggers::{Triggers, chosen};
@@ -234,7 +234,7 @@ impl StatementContext {
             }
         };
         let shown = view.as_ref().map_or(&table, |view| &view.shown).clone();
-        let replaced = if set.is_some() { 0 } else { usize::MAX };
+        let replaced = Replaced::All(set.is_none());
         let returning = returning.map(|items| Returning { table: shown, alias, items, joined, replaced });
         if let Some(view) = view.as_ref().filter(|view| view.is_triggered) {
             return self.change_instead(view, set.as_deref(), found, returning, transaction).await;
@@ -335,7 +335,7 @@ impl StatementContext {
             None => vec![],
         };
         let table = view.map_or(table, |view| view.shown.clone());
-        Ok(Some(Returning { table, alias, items, joined, replaced: 0 }))
+        Ok(Some(Returning { table, alias, items, joined, replaced: Replaced::All(false) }))
     }
 
     /// The columns of a statement that changes rows; `None` without RETURNING.

@@ -14,6 +14,7 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::common::spawn_buffered;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
@@ -42,7 +43,12 @@ fn queries_of(plan: &Arc<dyn ExecutionPlan>) -> Option<Vec<usize>> {
     if plan.is::<UnionExec>() {
         return Some(plan.children().into_iter().flat_map(|query| queries_of(query).unwrap_or_else(|| vec![count(query)])).collect());
     }
-    let [input] = plan.children()[..] else { return None };
+    let input = match plan.children()[..] {
+        [input] => input,
+        // The others are its subqueries.
+        [input, ..] if plan.is::<ScalarSubqueryExec>() => input,
+        _ => return None,
+    };
     if count(plan) > 1 && count(plan) == count(input) && !plan.is::<RepartitionExec>() { queries_of(input) } else { None }
 }
 

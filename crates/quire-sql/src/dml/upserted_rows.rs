@@ -1,0 +1,37 @@
+//! What an INSERT … ON CONFLICT has written. RETURNING gives it in the order of the new rows: by that, programs tell which id is whose.
+
+use arrow::array::UInt64Array;
+use arrow::compute::{concat_batches, take_record_batch};
+use arrow::record_batch::RecordBatch;
+use quire_types::TableDef;
+
+use crate::SqlError;
+use crate::table::unique_key::arrow_error;
+
+/// Rows as they were written, in any order.
+#[derive(Default)]
+pub(crate) struct Upserted {
+    pub(super) rows: Vec<RecordBatch>,
+    /// For each of them the number of the new row that it comes of, and whether that has met another.
+    pub(super) origins: Vec<(u64, bool)>,
+}
+
+impl Upserted {
+    /// `numbers` has one for each row.
+    pub(super) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, has_met: bool) {
+        self.rows.push(rows);
+        self.origins.extend(numbers.into_iter().map(|number| (number, has_met)));
+    }
+
+    /// The rows in the order of the new ones, and which of them have another's place.
+    pub(super) fn in_order(self, table: &TableDef) -> Result<(Vec<RecordBatch>, Vec<bool>), SqlError> {
+        if self.origins.is_sorted() {
+            return Ok((self.rows, self.origins.into_iter().map(|(_, has_met)| has_met).collect()));
+        }
+        let mut order: Vec<((u64, bool), u64)> = self.origins.into_iter().zip(0..).collect();
+        order.sort_unstable();
+        let all = concat_batches(&table.arrow_schema_nullable(), &self.rows).map_err(arrow_error)?;
+        let rows = take_record_batch(&all, &UInt64Array::from_iter_values(order.iter().map(|(_, at)| *at))).map_err(arrow_error)?;
+        Ok((vec![rows], order.into_iter().map(|((_, has_met), _)| has_met).collect()))
+    }
+}
