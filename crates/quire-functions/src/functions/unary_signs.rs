@@ -1,5 +1,5 @@
-//! `- x` and `+ x`. The planner's own know no numbers in numerics with all their digits, and take the least integer for its own opposite. Of floats and
-//! other numerics they are planned as those.
+//! `- x` and `+ x`. The planner's own know no numbers in numerics with all their digits, take the least integer for its own opposite, and make a NaN
+//! that is less than all numbers. Of other numerics they are planned as those.
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use super::exact::is_exact;
 use super::native::{shown_type, sql_error};
 use crate::SqlError;
 use crate::values::exact::Exact;
+use crate::values::with_one_nan;
 
 pub(super) fn udfs() -> [ScalarUDF; 2] {
     [("quire_negative", '-'), ("quire_positive", '+')]
@@ -66,7 +67,7 @@ impl ScalarUDFImpl for UnarySign {
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let ty = info.get_data_type(args.first().ok_or_else(no_argument)?)?;
-        if self.sign == '-' && (is_exact(&ty) || may_overflow(&ty)) || self.sign == '+' && is_exact(&ty) {
+        if self.sign == '-' && (is_exact(&ty) || may_overflow(&ty) || ty.is_floating()) || self.sign == '+' && is_exact(&ty) {
             return Ok(ExprSimplifyResult::Original(args));
         }
         let operand = args.into_iter().next().ok_or_else(no_argument)?;
@@ -100,7 +101,7 @@ fn negated(array: &ArrayRef) -> Result<ArrayRef> {
         return neg(array).map_err(|_| sql_error(SqlError::new(code, format!("{name} out of range"))));
     }
     if !is_exact(ty) {
-        return Ok(neg(array)?);
+        return Ok(with_one_nan(neg(array)?));
     }
     let values = array.as_binary::<i64>().iter().map(|value| value.map(|value| Exact::read(value).negated().bytes()).transpose());
     let values: LargeBinaryArray = values.collect::<std::result::Result<_, _>>().map_err(|e| sql_error(SqlError::from(e)))?;

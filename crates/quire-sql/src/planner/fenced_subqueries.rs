@@ -5,8 +5,8 @@
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::logical_plan::SkipType;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, guarded};
 use quire_walk::PlanWalk;
 
@@ -17,8 +17,14 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, is_fenced)? {
         return Ok(plan);
     }
-    let changed =
-        plan.transform_up_throughout(|node| Ok(if is_fenced(&node)? { Transformed::yes(guarded(node)) } else { Transformed::no(node) }))?;
+    let changed = plan.transform_up_throughout(|node| {
+        if !is_fenced(&node)? {
+            return Ok(Transformed::no(node));
+        }
+        // The planner asks a subquery's top node what it selects.
+        let columns = node.schema().columns().into_iter().map(Expr::Column);
+        LogicalPlanBuilder::from(guarded(node)).project(columns)?.build().map(Transformed::yes)
+    })?;
     Ok(changed.data)
 }
 
