@@ -13,7 +13,7 @@ use crate::syntax::column_names::is_column;
 use crate::syntax::type_names::sql_type;
 use crate::syntax::user_calls::may_vary;
 
-/// Rows that are worth a query each: one is planned in a fifth of a millisecond.
+/// More rows are data that a program has written out, and to plan a query for each would take longer than all the rest.
 const QUERIES_MAX: usize = 64;
 
 static INTERVAL: DataType = DataType::Interval { fields: None, precision: None };
