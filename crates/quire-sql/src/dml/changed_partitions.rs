@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, UInt32Array};
-use arrow::compute::{concat_batches, take_record_batch};
+use arrow::compute::concat_batches;
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -24,7 +24,7 @@ use crate::dml::partition_rows::{Spread, as_rows_of};
 use crate::dml::returning::{Returning, Written};
 use crate::dml::triggers::Triggers;
 use crate::dml::update_delete::{RowChange, Target};
-use crate::dml::upserted_rows::Upserted;
+use crate::dml::upserted_rows::{Upserted, by_numbers};
 use crate::names::merge_clauses::is_matched;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -229,18 +229,14 @@ fn shown_found(rows: &RecordBatch, part: &TableDef, table: &TableDef) -> Result<
     RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(internal)
 }
 
-/// All that was written, as one table has it: in the order in which it was given, where no row was left out or came to others.
+/// All that was written, as one table has it: in the order in which it was given, where no row was left out.
 fn in_their_order(table: &TableDef, parts: Vec<WrittenPart>) -> Result<Vec<RecordBatch>, SqlError> {
     let is_whole = parts.iter().all(|(rows, places)| rows.num_rows() == places.len());
     let rows: Vec<RecordBatch> = parts.iter().map(|(rows, _)| rows.clone()).collect();
-    if !is_whole || parts.len() < 2 {
+    if !is_whole {
         return Ok(rows);
     }
-    let mut order: Vec<(u32, u32)> = parts.iter().flat_map(|(_, places)| places.values().iter().copied()).zip(0..).collect();
-    order.sort_unstable();
-    let all = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(internal)?;
-    let order: UInt32Array = order.into_iter().map(|(_, at)| at).collect();
-    Ok(vec![take_record_batch(&all, &order).map_err(internal)?])
+    by_numbers(table, rows, parts.iter().flat_map(|(_, places)| places.values().iter().copied().map(u64::from)))
 }
 
 fn internal(error: arrow::error::ArrowError) -> SqlError {

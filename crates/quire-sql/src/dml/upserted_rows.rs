@@ -24,14 +24,25 @@ impl Upserted {
     }
 
     /// The rows in the order of the new ones, and which of them have another's place.
-    pub(super) fn in_order(self, table: &TableDef) -> Result<(Vec<RecordBatch>, Vec<bool>), SqlError> {
-        if self.origins.is_sorted() {
-            return Ok((self.rows, self.origins.into_iter().map(|(_, has_met)| has_met).collect()));
-        }
-        let mut order: Vec<((u64, bool), u64)> = self.origins.into_iter().zip(0..).collect();
-        order.sort_unstable();
-        let all = concat_batches(&table.arrow_schema_nullable(), &self.rows).map_err(arrow_error)?;
-        let rows = take_record_batch(&all, &UInt64Array::from_iter_values(order.iter().map(|(_, at)| *at))).map_err(arrow_error)?;
-        Ok((vec![rows], order.into_iter().map(|((_, has_met), _)| has_met).collect()))
+    pub(super) fn in_order(mut self, table: &TableDef) -> Result<(Vec<RecordBatch>, Vec<bool>), SqlError> {
+        let rows = by_numbers(table, self.rows, self.origins.iter().map(|(number, _)| *number))?;
+        self.origins.sort_unstable();
+        Ok((rows, self.origins.into_iter().map(|(_, has_met)| has_met).collect()))
     }
+}
+
+/// Rows of a table in the order of their numbers, of which each has its own.
+pub(super) fn by_numbers(
+    table: &TableDef,
+    rows: Vec<RecordBatch>,
+    numbers: impl Iterator<Item = u64>,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut order: Vec<(u64, u64)> = numbers.zip(0..).collect();
+    if order.is_sorted() {
+        return Ok(rows);
+    }
+    order.sort_unstable();
+    let all = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(arrow_error)?;
+    let order = UInt64Array::from_iter_values(order.into_iter().map(|(_, at)| at));
+    Ok(vec![take_record_batch(&all, &order).map_err(arrow_error)?])
 }
