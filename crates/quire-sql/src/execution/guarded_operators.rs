@@ -1,4 +1,4 @@
-//! Wrappers that add cancellation and memory accounting to DataFusion's operators that lack them.
+//! Wrappers that add to DataFusion's operators what they lack: cancellation, memory accounting, and PostgreSQL's order of calls and of a union's rows.
 //!
 //! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
 //! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.

@@ -1,4 +1,5 @@
-//! Physical operators that pause, count their memory and end when their statement is cancelled.
+//! Physical operators that pause, count their memory, end when their statement is cancelled, and keep PostgreSQL's order of calls and of a
+//! union's rows.
 
 pub(crate) mod cancellable_rules;
 pub(crate) mod guarded_operators;

@@ -19,7 +19,7 @@ use crate::syntax::grouping::meant;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
 
-/// The schema that stands before the names of those.
+/// The schema that is written for a relation without one.
 const OUTER: &str = "quire:outer";
 
 /// What a relation is called.
