@@ -62,7 +62,8 @@ macro_rules! dialect {
             }
 
             fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-                plain_name(parser)
+                constant_or_column(parser)
+                    .or_else(|| plain_name(parser))
                     .or_else(|| prefix_operation(parser))
                     .or_else(|| quantified_query(parser))
                     .or_else(|| query_as_value(parser))
@@ -141,8 +142,26 @@ macro_rules! dialect {
 fn is_free_word(word: Keyword, parser: &Parser) -> bool {
     use Keyword as K;
     let is_free = matches!(word, K::TOP | K::VIEW | K::SORT | K::CLUSTER | K::DISTRIBUTE | K::GLOBAL | K::OUTPUT | K::SETTINGS | K::FORMAT)
-        || matches!(word, K::START | K::CONNECT | K::SAMPLE | K::OPEN | K::PARTITION | K::EXPLAIN | K::PIVOT | K::EXCLUDE);
+        || matches!(word, K::START | K::CONNECT | K::SAMPLE | K::OPEN | K::PARTITION | K::EXPLAIN | K::PIVOT | K::EXCLUDE)
+        || matches!(word, K::SEMI | K::ANTI | K::ASOF | K::QUALIFY | K::MINUS | K::PREWHERE | K::UNPIVOT);
     is_free && !parser.peek_keyword(K::BY)
+}
+
+/// What most operands are. The parser would first try each for a type before a constant, and word an error for that.
+fn constant_or_column(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let ends_name = |token: &Token| match token {
+        Token::Word(word) => word.keyword != Keyword::ARRAY && word.quote_style.is_none(),
+        Token::Comma | Token::RParen | Token::DoubleColon | Token::SemiColon | Token::EOF | Token::Period => true,
+        Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq | Token::Plus | Token::Minus | Token::Mul => true,
+        _ => false,
+    };
+    match &parser.peek_token_ref().token {
+        Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => Some(parser.parse_value().map(Expr::Value)),
+        Token::Word(word) if matches!(word.keyword, Keyword::NoKeyword | Keyword::ID | Keyword::NAME) => {
+            ends_name(&parser.peek_nth_token_ref(1).token).then(|| parser.parse_identifier().map(Expr::Identifier))
+        }
+        _ => None,
+    }
 }
 
 /// `interval - 1`, `trim`: columns, where nothing follows that would make more of the word.
@@ -261,11 +280,8 @@ fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError
 fn between_symmetric(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     let words = [Keyword::NOT, Keyword::BETWEEN];
     let is_symmetric =
-        |at: usize| matches!(&parser.peek_nth_token(at).token, Token::Word(word) if word.value.eq_ignore_ascii_case("symmetric"));
-    let keyword = |at: usize| match &parser.peek_nth_token(at).token {
-        Token::Word(word) => word.keyword,
-        _ => Keyword::NoKeyword,
-    };
+        |at: usize| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.value.eq_ignore_ascii_case("symmetric"));
+    let keyword = |at: usize| keyword(&parser.peek_nth_token_ref(at).token);
     let negated = keyword(0) == words[0];
     let before = usize::from(negated);
     if keyword(before) != words[1] || !is_symmetric(before + 1) {

@@ -1,5 +1,7 @@
 //! A query string as tokens, statement by statement.
 
+use std::vec::IntoIter;
+
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
 
 use crate::SqlError;
@@ -31,7 +33,7 @@ pub(crate) struct Pieces {
 /// The statements of a query string.
 pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>) -> Result<Result<Pieces, SqlError>, TokenizerError> {
     let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location()?;
-    Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).and_then(|tokens| match own {
+    Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(signs_apart).and_then(|tokens| match own {
         Some(own) => rewrite(own.leave_out(tokens)),
         None => rewrite(tokens),
     }))
@@ -39,53 +41,50 @@ pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>) -> Result<Result<Piec
 
 fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Pieces, SqlError> {
     let (mut pieces, mut passwords) = (vec![], vec![]);
-    let mut out = Vec::with_capacity(tokens.len());
-    let mut rest = tokens.as_slice();
-    while !rest.is_empty() {
-        let end = routine_parser::atomic_body(rest).unwrap_or_default();
-        let end = rest[end..].iter().position(|t| t.token == Token::SemiColon).map_or(rest.len(), |at| end + at + 1);
-        let (statement, others) = rest.split_at(end);
-        rest = others;
-        let (body, end) = match statement.split_last() {
-            Some((last, body)) if last.token == Token::SemiColon => (body, Some(last.clone())),
-            _ => (statement, None),
-        };
-        let parts = schema_elements::parts(body);
+    let mut rest = tokens.into_iter();
+    while !rest.as_slice().is_empty() {
+        let mut body = next_statement(&mut rest);
+        let end = body.pop_if(|last| last.token == Token::SemiColon);
+        let parts = schema_elements::parts(&body);
         if parts.len() > 1 {
-            if !out.is_empty() {
-                pieces.push(Piece::Sql(std::mem::take(&mut out)));
-            }
             let part = |part: &[TokenWithSpan]| match pg_statement::parse(part)? {
                 Some(statement) => Ok(Piece::Pg(statement)),
                 None => respelled(part.to_vec()).map(Piece::Sql),
             };
             pieces.push(Piece::Schema(parts.into_iter().map(part).collect::<Result<_, SqlError>>()?));
-            continue;
-        }
-        if let Some(statement) = pg_statement::parse(body)? {
-            if !out.is_empty() {
-                pieces.push(Piece::Sql(std::mem::take(&mut out)));
-            }
+        } else if let Some(statement) = pg_statement::parse(&body)? {
             pieces.push(Piece::Pg(statement));
-            passwords.extend(access_parser::passwords(body));
-            continue;
+            passwords.extend(access_parser::passwords(&body));
+        } else {
+            let mut tokens = respelled(body)?;
+            tokens.extend(end);
+            match pieces.last_mut() {
+                Some(Piece::Sql(before)) => before.append(&mut tokens),
+                _ => pieces.push(Piece::Sql(tokens)),
+            }
         }
-        out.extend(respelled(body.to_vec())?);
-        out.extend(end);
-    }
-    if !out.is_empty() {
-        pieces.push(Piece::Sql(out));
     }
     Ok(Pieces { pieces, passwords })
 }
 
-/// String constants that only white space with a line break separates are one; on one line they are an error.
-fn join_strings(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    let (mut new_line, mut after_number) = (false, false);
-    for token in tokens {
+/// With its semicolon. The last one stays where it is: it may be of millions of tokens.
+fn next_statement(rest: &mut IntoIter<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let tokens = rest.as_slice();
+    let from = routine_parser::atomic_body(tokens).unwrap_or_default();
+    match tokens[from..].iter().position(|t| t.token == Token::SemiColon).map(|at| from + at + 1) {
+        Some(length) if length < tokens.len() => rest.take(length).collect(),
+        _ => std::mem::take(rest).collect(),
+    }
+}
+
+/// The tokens without white space. String constants that only such with a line break separates are one; on one line they are an error.
+fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let (mut kept, mut new_line, mut after_number) = (0, false, false);
+    for next in 0..tokens.len() {
+        let (before, after) = tokens.split_at_mut(next);
+        let token = &mut after[0];
         let follows_number = std::mem::replace(&mut after_number, matches!(token.token, Token::Number(..)));
-        match &token.token {
+        match &mut token.token {
             Token::EOF => continue,
             Token::Word(word) if follows_number && word.quote_style.is_none() => {
                 let junk = format!("trailing junk after numeric literal at or near \"{}\"", word.value);
@@ -95,37 +94,50 @@ fn join_strings(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlErr
                 new_line |= matches!(space, Whitespace::Newline | Whitespace::SingleLineComment { .. });
                 continue;
             }
-            Token::SingleQuotedString(next) => {
-                if let Some(TokenWithSpan { token: Token::SingleQuotedString(first) | Token::EscapedStringLiteral(first), .. }) =
-                    out.last_mut()
+            Token::SingleQuotedString(more) => {
+                if let Some(Token::SingleQuotedString(first) | Token::EscapedStringLiteral(first)) =
+                    before[..kept].last_mut().map(|last| &mut last.token)
                 {
-                    if !new_line {
-                        return Err(SqlError::syntax(format!("syntax error at or near \"'{next}'\"")).at_span(token.span));
+                    if !std::mem::take(&mut new_line) {
+                        return Err(SqlError::syntax(format!("syntax error at or near \"'{more}'\"")).at_span(token.span));
                     }
-                    first.push_str(next);
-                    new_line = false;
+                    first.push_str(more);
                     continue;
                 }
             }
-            Token::CustomBinaryOperator(operator) if let Some(parts) = with_signs_apart(operator) => {
-                out.extend(parts.into_iter().map(|part| at(token.span, part)));
-                new_line = false;
-                continue;
+            Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
+                token.token = Token::SingleQuotedString(std::mem::take(text));
             }
+            // X'1F' are bits, too.
+            Token::HexStringLiteral(hex) => *token = bits(&format!("x{hex}"), token.span)?,
+            Token::SingleQuotedByteStringLiteral(digits) => *token = bits(digits, token.span)?,
             _ => {}
         }
         new_line = false;
-        out.push(match token.token {
-            Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
-                TokenWithSpan { token: Token::SingleQuotedString(text), span: token.span }
-            }
-            // X'1F' are bits, too.
-            Token::HexStringLiteral(hex) => bits(&format!("x{hex}"), token.span)?,
-            Token::SingleQuotedByteStringLiteral(digits) => bits(&digits, token.span)?,
-            _ => token,
-        });
+        tokens.swap(kept, next);
+        kept += 1;
     }
-    Ok(out)
+    tokens.truncate(kept);
+    Ok(tokens)
+}
+
+/// The tokens with signs apart from the operators before them.
+fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let parts = |token: &TokenWithSpan| match &token.token {
+        Token::CustomBinaryOperator(operator) => with_signs_apart(operator),
+        _ => None,
+    };
+    if tokens.iter().all(|token| parts(token).is_none()) {
+        return tokens;
+    }
+    let mut out = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        match parts(&token) {
+            Some(parts) => out.extend(parts.into_iter().map(|part| at(token.span, part))),
+            None => out.push(token),
+        }
+    }
+    out
 }
 
 /// `a>-1`: signs at the end of an operator belong to what follows, unless it has a character that the standard's operators lack.

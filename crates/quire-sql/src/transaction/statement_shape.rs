@@ -1,5 +1,6 @@
 //! A statement's text without its constants, blanks and comments: what statements have in common that an application sends over and over.
 
+use std::fmt::Write;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
@@ -23,8 +24,8 @@ pub(crate) struct Shape {
 impl Shape {
     /// Of a text that parses.
     pub(crate) fn of(sql: &str) -> Shape {
-        let mut shape =
-            Writer { text: String::with_capacity(sql.len().min(TEXT_BYTES_MAX)), hash: Xxh3::new(), constants: 0, blank: false };
+        let room = || String::with_capacity(sql.len().min(TEXT_BYTES_MAX));
+        let mut shape = Writer { text: room(), unhashed: room(), hash: Xxh3::new(), constants: 0, blank: false };
         let mut rest = sql;
         while let Some(first) = rest.chars().next() {
             let before = shape.text.as_bytes().last().copied().filter(|_| !shape.blank);
@@ -32,6 +33,7 @@ impl Shape {
             shape.add(piece, &rest[..length]);
             rest = &rest[length..];
         }
+        shape.hash.update(shape.unhashed.as_bytes());
         Shape { id: shape.hash.digest() as i64, text: shape.text.into() }
     }
 }
@@ -68,6 +70,8 @@ enum Piece {
 
 struct Writer {
     text: String,
+    /// The latest pieces: each is too short to be hashed by itself.
+    unhashed: String,
     hash: Xxh3,
     constants: usize,
     /// A blank is due before the next piece.
@@ -80,20 +84,25 @@ impl Writer {
             Piece::Blank => self.blank = !self.text.is_empty(),
             Piece::Constant => {
                 self.constants += 1;
-                let constant = format!("${}", self.constants);
-                self.write(&constant);
+                let number = self.constants;
+                self.write(|out| write!(out, "${number}").expect("a string takes all that is written to it"));
             }
-            Piece::Plain => self.write(text),
+            Piece::Plain => self.write(|out| out.push_str(text)),
         }
     }
 
-    fn write(&mut self, text: &str) {
-        let blank = if std::mem::take(&mut self.blank) { " " } else { "" };
-        for part in [blank, text] {
-            self.hash.update(part.as_bytes());
-            if self.text.len() + part.len() <= TEXT_BYTES_MAX {
-                self.text.push_str(part);
-            }
+    fn write(&mut self, piece: impl FnOnce(&mut String)) {
+        let from = self.unhashed.len();
+        if std::mem::take(&mut self.blank) {
+            self.unhashed.push(' ');
+        }
+        piece(&mut self.unhashed);
+        if self.text.len() + self.unhashed.len() - from <= TEXT_BYTES_MAX {
+            self.text.push_str(&self.unhashed[from..]);
+        }
+        if self.unhashed.len() >= TEXT_BYTES_MAX {
+            self.hash.update(self.unhashed.as_bytes());
+            self.unhashed.clear();
         }
     }
 }
