@@ -14,6 +14,12 @@ async fn lines(client: &Client, sql: &str) -> Result<Vec<String>> {
     Ok(messages.iter().filter_map(|m| if let SimpleQueryMessage::Row(row) = m { row.get(0).map(str::to_string) } else { None }).collect())
 }
 
+/// What a plan's first scan has counted.
+fn figure(shown: &str, name: &str) -> Result<u64> {
+    let figure = shown.split(&format!(" {name}=")).nth(1).and_then(|rest| rest.split(',').next());
+    Ok(figure.with_context(|| format!("no {name}: {shown}"))?.parse()?)
+}
+
 #[tokio::test]
 async fn a_summary_is_shown_with_a_run_or_when_it_is_asked_for() -> Result<()> {
     let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).start().await?;
@@ -112,14 +118,25 @@ async fn keys_of_documents_are_read_without_them() -> Result<()> {
     let client = cluster.connect(1).await?;
     for condition in ["(data ->> 'id')::int < 1000", "data @> '{\"id\": 1000}'", "data -> 'id' < '1000'"] {
         let shown = lines(&client, &format!("EXPLAIN ANALYZE SELECT count(*) FROM events WHERE {condition}")).await?.join("\n");
-        let figure = |name: &str| {
-            let figure = shown.split(&format!(" {name}=")).nth(1).and_then(|rest| rest.split(',').next());
-            figure.with_context(|| format!("no {name}: {shown}"))
-        };
-        let (all, pruned): (u32, u32) = (figure("row_groups")?.parse()?, figure("row_groups_pruned")?.parse()?);
+        let (all, pruned) = (figure(&shown, "row_groups")?, figure(&shown, "row_groups_pruned")?);
         ensure!(all > 1 && all == pruned + 1, "{condition}: {shown}");
         // The first row group's documents have 8 MB, which do not compress.
-        ensure!(figure("bytes_remote")?.parse::<u64>()? < 1_000_000, "{condition}: {shown}");
+        ensure!(figure(&shown, "bytes_remote")? < 1_000_000, "{condition}: {shown}");
     }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_long_list_reads_the_row_groups_that_have_its_values() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).start().await?;
+    let client = cluster.connect(0).await?;
+    client
+        .batch_execute("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT i FROM generate_series(1, 600000) AS s(i) ORDER BY i")
+        .await?;
+    let ids: Vec<String> = (1..=50).chain(599_990..600_040).map(|id| id.to_string()).collect();
+    let sql = format!("SELECT count(*) FROM t WHERE id IN ({}, NULL)", ids.join(", "));
+    ensure!(lines(&client, &sql).await? == ["61"]);
+    let shown = lines(&client, &format!("EXPLAIN ANALYZE {sql}")).await?.join("\n");
+    ensure!(figure(&shown, "row_groups")? > 3 && figure(&shown, "row_groups")? == figure(&shown, "row_groups_pruned")? + 2, "{shown}");
     cluster.stop().await
 }

@@ -3,37 +3,90 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BooleanArray, Int64Array, UInt64Array};
+use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array, UInt64Array, make_comparator};
+use arrow::compute::sort;
 use arrow::datatypes::{DataType, SchemaRef, TimeUnit};
 use datafusion_common::pruning::PruningStatistics;
 use datafusion_common::{Column, Result, ScalarValue};
 use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_expr::expressions::{self, InListExpr};
 use datafusion_physical_expr::utils::{conjunction, split_conjunction};
 use datafusion_physical_expr_common::physical_expr::snapshot_physical_expr;
 use datafusion_pruning::{PruningPredicate, PruningPredicateBuilder};
 use quire_types::{Datum, ROW_ID_COLUMN, RowIds, SegmentMeta, TableDef};
 
 use crate::branches::any_branch;
+use crate::order::{ASCENDING, Order};
+use crate::seek::constant;
 use crate::spec::is_dynamic;
 
-/// What a predicate (over the table's schema), with dynamic filters as they are now, says of bounds; `None` when it says nothing.
-pub(crate) fn of_bounds(predicate: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Option<Arc<PruningPredicate>>> {
-    // Only of joins' filters: a branch of somebody else's CASE may fail on numbers that its condition keeps from it.
-    let now = split_conjunction(predicate).into_iter().map(|conjunct| match is_dynamic(conjunct) {
-        true => snapshot_physical_expr(conjunct.clone()).map(|now| any_branch(&now)),
-        false => Ok(conjunct.clone()),
-    });
-    let now = conjunction(now.collect::<Result<Vec<_>>>()?);
-    Ok(PruningPredicateBuilder::new().with_file_schema(schema.clone()).build(now))
+/// DataFusion's pruning says nothing of a longer list.
+const LISTED_MAX: usize = 20;
+
+/// What a predicate says of bounds.
+pub(crate) struct Pruning {
+    predicate: Option<Arc<PruningPredicate>>,
+    lists: Vec<Listed>,
 }
 
-/// For each row group of the segment: false when no row of it can satisfy the predicate.
-pub(crate) fn surviving_row_groups(predicate: &PruningPredicate, table: &TableDef, schema: &SchemaRef, segment: &SegmentMeta) -> Vec<bool> {
-    predicate.prune(&SegmentStatistics { table, schema, segment }).unwrap_or_else(|error| {
-        // It may fail on bounds (a cast that overflows) of row groups whose rows another condition leaves out.
-        tracing::debug!(%error, table = table.name, "bounds say nothing");
-        vec![true; segment.row_groups.len()]
-    })
+impl Pruning {
+    /// Of a predicate over the table's schema, with dynamic filters as they are now; `None` when it says nothing.
+    pub(crate) fn of(predicate: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Option<Pruning>> {
+        let conjuncts = split_conjunction(predicate);
+        let lists: Vec<Listed> = conjuncts.iter().filter_map(|conjunct| Listed::of(conjunct, schema)).collect();
+        // Only of joins' filters: a branch of somebody else's CASE may fail on numbers that its condition keeps from it.
+        let now = conjuncts.into_iter().map(|conjunct| match is_dynamic(conjunct) {
+            true => snapshot_physical_expr(conjunct.clone()).map(|now| any_branch(&now)),
+            false => Ok(conjunct.clone()),
+        });
+        let now = conjunction(now.collect::<Result<Vec<_>>>()?);
+        let predicate = PruningPredicateBuilder::new().with_file_schema(schema.clone()).build(now);
+        Ok((predicate.is_some() || !lists.is_empty()).then_some(Pruning { predicate, lists }))
+    }
+
+    /// For each row group of the segment: false when no row of it can satisfy the predicate.
+    pub(crate) fn surviving_row_groups(&self, table: &TableDef, schema: &SchemaRef, segment: &SegmentMeta) -> Vec<bool> {
+        let statistics = SegmentStatistics { table, schema, segment };
+        let of_predicate = self.predicate.iter().map(|predicate| predicate.prune(&statistics));
+        let mut surviving = vec![true; segment.row_groups.len()];
+        for verdict in of_predicate.chain(self.lists.iter().map(|listed| listed.prune(&statistics))) {
+            match verdict {
+                Ok(verdict) => surviving.iter_mut().zip(verdict).for_each(|(survives, admitted)| *survives &= admitted),
+                // It may fail on bounds (a cast that overflows) of row groups whose rows another condition leaves out.
+                Err(error) => tracing::debug!(%error, table = table.name, "bounds say nothing"),
+            }
+        }
+        surviving
+    }
+}
+
+/// A column, and the values of a long IN list, ascending.
+struct Listed {
+    column: Column,
+    values: ArrayRef,
+}
+
+impl Listed {
+    fn of(condition: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Option<Listed> {
+        let list = condition.downcast_ref::<InListExpr>().filter(|list| list.len() > LISTED_MAX && !list.negated())?;
+        let name = list.expr().downcast_ref::<expressions::Column>()?.name();
+        // Zero has two signs.
+        let data_type = Some(schema.field_with_name(name).ok()?.data_type()).filter(|ty| !ty.is_floating() && !ty.is_nested())?;
+        let values = list.list().iter().map(|item| constant(item, data_type)).collect::<Option<Vec<_>>>()?;
+        let values = ScalarValue::iter_to_array(values.into_iter().filter(|value| !value.is_null())).ok()?;
+        Some(Listed { column: Column::new_unqualified(name), values: sort(&values, None).ok()? })
+    }
+
+    /// For each row group, whether one of the values is within its bounds.
+    fn prune(&self, statistics: &SegmentStatistics<'_>) -> Result<Vec<bool>> {
+        let Some((min, max)) = statistics.min_values(&self.column).zip(statistics.max_values(&self.column)) else { return Ok(vec![]) };
+        let (to_min, to_max) = (make_comparator(&self.values, &min, ASCENDING)?, make_comparator(&self.values, &max, ASCENDING)?);
+        let admits = |group: usize| {
+            let first = Order::Stored.partition_point(self.values.len(), |at| min.is_valid(group) && to_min(at, group).is_lt());
+            first < self.values.len() && (max.is_null(group) || to_max(first, group).is_le())
+        };
+        Ok((0..min.len()).map(admits).collect())
+    }
 }
 
 struct SegmentStatistics<'a> {

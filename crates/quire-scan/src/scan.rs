@@ -14,7 +14,6 @@ use datafusion_common::ScalarValue;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::utils::conjunction;
 use datafusion_physical_expr_common::physical_expr::snapshot_generation;
-use datafusion_pruning::PruningPredicate;
 use futures::future::try_join_all;
 use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
@@ -25,7 +24,7 @@ use crate::dictionary_filter::Verdicts;
 use crate::key_ranges::Taken;
 use crate::mask::{Tally, select};
 use crate::morsel::{Morsel, Part, implicit_first, may_have_deletes};
-use crate::prune::{of_bounds, surviving_row_groups};
+use crate::prune::Pruning;
 use crate::seek::Seek;
 use crate::spec::is_dynamic;
 use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpec, Tier};
@@ -116,7 +115,7 @@ impl Drop for Scan {
 #[derive(Default)]
 struct Pruned {
     /// The generation of the filter, and what it says of bounds; nothing before anybody asked.
-    predicate: Option<(u64, Option<Arc<PruningPredicate>>)>,
+    predicate: Option<(u64, Option<Pruning>)>,
     /// Row groups that survive, by segment id.
     verdicts: HashMap<SegmentId, Arc<Vec<bool>>>,
     /// Segments of which nothing survived, and which have been counted.
@@ -233,14 +232,14 @@ impl Scan {
         let generation = if self.dynamic { snapshot_generation(predicate) } else { 0 };
         let mut pruned = self.pruned.lock();
         if pruned.predicate.as_ref().is_none_or(|(of, _)| *of != generation) {
-            pruned.predicate = Some((generation, of_bounds(predicate, &self.spec.schema)?));
+            pruned.predicate = Some((generation, Pruning::of(predicate, &self.spec.schema)?));
             pruned.verdicts.clear();
         }
         if let Some(verdict) = pruned.verdicts.get(&segment.id) {
             return Ok(!verdict[row_group]);
         }
         let Some((_, Some(predicate))) = &pruned.predicate else { return Ok(false) };
-        let verdict = surviving_row_groups(predicate, &self.spec.table, &self.spec.schema, segment);
+        let verdict = predicate.surviving_row_groups(&self.spec.table, &self.spec.schema, segment);
         if row_group == 0 && verdict.iter().all(|survives| !survives) && pruned.counted.insert(segment.id) {
             ScanCounters::add(&self.counters.segments_pruned, 1);
         }

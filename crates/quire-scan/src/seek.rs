@@ -243,7 +243,7 @@ fn is_column(expr: &Arc<dyn PhysicalExpr>, name: &str) -> bool {
 }
 
 /// A literal of the column's type, or NULL.
-fn constant(expr: &Arc<dyn PhysicalExpr>, data_type: &DataType) -> Option<ScalarValue> {
+pub(crate) fn constant(expr: &Arc<dyn PhysicalExpr>, data_type: &DataType) -> Option<ScalarValue> {
     let value = match expr.downcast_ref::<CastExpr>() {
         Some(cast) => cast.expr().downcast_ref::<Literal>()?.value().cast_to(cast.cast_type()).ok()?,
         None => expr.downcast_ref::<Literal>()?.value().clone(),
