@@ -44,9 +44,10 @@ fn looks_around(error: &regex::Error) -> bool {
 #[derive(Clone)]
 pub(super) struct Expression(Engine);
 
+/// Copies share an automaton: one of its own would find all its states anew.
 #[derive(Clone)]
 enum Engine {
-    Automaton { regex: Regex, ends: Option<Arc<Ends>> },
+    Automaton { regex: Arc<Regex>, ends: Option<Arc<Ends>> },
     Backtracking(Arc<Program>),
 }
 
@@ -100,13 +101,13 @@ impl Expression {
             Some(prefers) => Some(Arc::new(Ends::new(pattern, reading, prefers)?)),
             None => None,
         };
-        Ok(Expression(Engine::Automaton { regex, ends }))
+        Ok(Expression(Engine::Automaton { regex: Arc::new(regex), ends }))
     }
 
     /// 0A000 for one with look-around or a back reference.
     pub(super) fn into_regex(self) -> Result<Regex, SqlError> {
         match self.0 {
-            Engine::Automaton { regex, .. } => Ok(regex),
+            Engine::Automaton { regex, .. } => Ok(Arc::unwrap_or_clone(regex)),
             Engine::Backtracking(_) => Err(SqlError::unsupported("look-around or a back reference in like_regex")),
         }
     }

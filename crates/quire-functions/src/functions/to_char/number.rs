@@ -1,6 +1,7 @@
 //! Numbers by a pattern. The steps are those of PostgreSQL's `formatting.c`, whose answers they must give.
 
 use super::moment::ordinal_of;
+use super::pattern::{Case, case_of};
 use crate::SqlError;
 use crate::values::exact::{Decimal, Exact, Sign, parse};
 use crate::values::numeric::{parse_decimal, write_decimal};
@@ -88,7 +89,7 @@ impl Format {
         let mut format = Format::default();
         let mut rest = pattern;
         while let Some(c) = rest.chars().next() {
-            let found = WORDS.iter().find(|(word, _)| rest.get(..word.len()).is_some_and(|r| r == *word || r == word.to_ascii_lowercase()));
+            let found = WORDS.iter().find(|(word, _)| matches!(case_of(word, rest), Some(Case::Upper | Case::Lower)));
             if let Some((word, node)) = found {
                 let lower = rest.as_bytes()[0].is_ascii_lowercase();
                 rest = &rest[word.len()..];

@@ -108,18 +108,19 @@ pub(super) fn parse(pattern: &str) -> (Vec<Node>, bool) {
 }
 
 fn field(text: &str) -> Option<(&'static str, Case)> {
-    for name in FIELDS {
-        let Some(written) = text.get(..name.len()) else { continue };
-        if written == *name {
-            return Some((name, Case::Upper));
-        }
-        if written == name.to_ascii_lowercase() {
-            return Some((name, Case::Lower));
-        }
-        let capital = matches!(*name, "DAY" | "DY" | "MONTH" | "MON");
-        if capital && written.strip_prefix(&name[..1]).is_some_and(|rest| rest == name[1..].to_ascii_lowercase()) {
-            return Some((name, Case::Capital));
-        }
+    FIELDS.iter().find_map(|name| {
+        let case = case_of(name, text).filter(|case| *case != Case::Capital || matches!(*name, "DAY" | "DY" | "MONTH" | "MON"))?;
+        Some((*name, case))
+    })
+}
+
+/// How a word of capitals is written that a text begins with. Asked of each word, for each part of each row's pattern.
+pub(super) fn case_of(word: &str, text: &str) -> Option<Case> {
+    let written = text.as_bytes().get(..word.len()).filter(|written| written.eq_ignore_ascii_case(word.as_bytes()))?;
+    match written.iter().rposition(u8::is_ascii_uppercase) {
+        _ if written == word.as_bytes() => Some(Case::Upper),
+        None => Some(Case::Lower),
+        Some(0) => Some(Case::Capital),
+        Some(_) => None,
     }
-    None
 }
