@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use arrow::array::{Array, ArrayRef, new_null_array};
-use arrow::compute::interleave;
+use arrow::compute::{concat, interleave};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
@@ -142,6 +142,13 @@ fn placed(call: &Call, (shape, old): (Shape, &ArrayRef), places: &[Range<i64>], 
         ([one], [other]) => (i64::from(one.first) - i64::from(other.first)) as usize,
         _ => 0,
     };
+    // As loops fill arrays, one item after the other. Texts would be left in ever more buffers.
+    if let ([place], 0, 1, true) = (places, before, new.len(), old.data_type().is_primitive())
+        && let Some(at) = grown.place(&[place.start]).filter(|at| *at <= old.len())
+    {
+        let behind = old.len().min(at + 1);
+        return Ok((grown, concat(&[&old.slice(0, at), new, &old.slice(behind, old.len() - behind)])?));
+    }
     // Behind the items there is a NULL for those that nobody gave.
     let mut picks: Vec<(usize, usize)> = vec![(2, 0); grown.items()];
     (0..old.len()).for_each(|at| picks[before + at] = (0, at));

@@ -10,7 +10,7 @@ use crate::syntax::casts::cast_to;
 use crate::syntax::tokens_subscripts::{PART, SLICE};
 
 /// Gives an array with another item in a place: array, item, and the item's numbers.
-const SET_ITEM: &str = "quire_set_item";
+pub(crate) const SET_ITEM: &str = "quire_set_item";
 /// Gives an array with other items in several places: array, items, which bounds are given, and these.
 const SET_SLICE: &str = "quire_set_slice";
 /// Gives a document with another value in a place: document, value, and the keys and numbers on the way to it.

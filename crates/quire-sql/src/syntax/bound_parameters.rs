@@ -20,6 +20,9 @@ use crate::syntax::column_names::{column_name, is_column, name_columns};
 use crate::syntax::identifiers::fold;
 use crate::values::{Shape, Style, write_array};
 
+/// A longer array is one constant: to plan each of its items would take longer than most statements run.
+const LISTED_ITEMS_MAX: usize = 128;
+
 pub(crate) fn parameter_number(expr: &Expr) -> Option<usize> {
     match expr {
         Expr::Value(value) => match &value.value {
@@ -165,7 +168,8 @@ pub(crate) fn literal(value: &ParamValue, ty: WireType) -> Result<Expr, SqlError
             }
             let items = value.as_list_opt::<i32>().map(|l| l.value(0));
             let items = items.ok_or_else(|| SqlError::internal("an array parameter is no array"))?;
-            if items.is_empty() || matches!(item, SqlType::QuotedChar | SqlType::NUMERIC) || !Shape::split(&items).0.is_plain() {
+            let is_listed = !items.is_empty() && (items.len() <= LISTED_ITEMS_MAX || matches!(item, SqlType::Composite(_)));
+            if !is_listed || matches!(item, SqlType::QuotedChar | SqlType::NUMERIC) || !Shape::split(&items).0.is_plain() {
                 // Nothing else would say of what it is, or with what its dimensions begin; and numerics would be of a kind that depends on their digits.
                 let mut text = vec![];
                 write_array(&items, item, Style::default(), &mut text);

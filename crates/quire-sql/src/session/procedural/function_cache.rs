@@ -22,8 +22,8 @@ pub(crate) struct Procedural {
     pub(crate) may_commit: bool,
     /// The block is that of a statement, and ends with it however that ends.
     pub(crate) owns_block: bool,
-    /// Casts by the type of a value and the name of what it becomes.
-    pub(crate) casts: HashMap<(SqlType, Arc<str>), Prepared>,
+    /// Expressions of our own, by the type of a value and the name of the type that it is cast to, or of the function that it is given to.
+    pub(crate) own: HashMap<(SqlType, Arc<str>), Prepared>,
     /// Functions as they were read.
     pub(crate) read: ReadFunctions,
     pub(crate) bodies: ReadBodies,

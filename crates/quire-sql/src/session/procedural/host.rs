@@ -17,6 +17,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::WireType;
 use crate::dml::response::Response;
+use crate::dml::subscript_assignments::SET_ITEM;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::{inner, lasting};
 use crate::session::procedural::results::{Stepped, Streamed, names, outcome, wanted};
@@ -32,8 +33,8 @@ use crate::transaction::cursor_rows::Wanted;
 use crate::transaction::open_sessions;
 use crate::values::{Arrays, Home, Shape, named, write_styled};
 
-/// Pairs of types whose casts a session keeps.
-const CASTS_MAX: usize = 1000;
+/// Expressions of our own that a session keeps: casts, for the most part.
+const OWN_MAX: usize = 1000;
 /// What a message for the client takes beside its texts.
 const NOTICE_BYTES: usize = 200;
 
@@ -52,23 +53,39 @@ impl<'a> SessionHost<'a> {
         SessionHost { session, memory, noticed: 0, begun: vec![] }
     }
 
-    /// A cast that needs no query. What it takes is kept for the next of its kind.
+    /// A cast that needs no query.
     fn cast_at_once(&mut self, value: &Value, to: &Scalar) -> Result<Option<Value>, Error> {
-        let kind = (value.ty, to.name.clone());
-        let known = self.session.procedural.casts.get(&kind).cloned();
+        self.at_once((value.ty, to.name.clone()), || format!("CAST($1 AS {})", ast_type(to.ty)), std::slice::from_ref(value))
+    }
+
+    /// `a[i] := v` without a query, in which all the array would be written out.
+    fn replace_at_once(&mut self, whole: &Value, ty: SqlType, parts: &[Part], with: &Value) -> Result<Option<Value>, Error> {
+        let is_whole = |ty: SqlType| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+        let (Some(item), [Part::Index(at)]) = (ty.element(), parts) else { return Ok(None) };
+        if at.is_null() || !is_whole(at.ty) || with.ty != item && !(is_whole(with.ty) && is_whole(item)) {
+            return Ok(None);
+        }
+        let sql = || format!("{SET_ITEM}($1, CAST($2 AS {}), CAST($3 AS integer))", ast_type(item));
+        let replaced = self.at_once((ty, SET_ITEM.into()), sql, &[whole.clone(), with.clone(), at.clone()])?;
+        replaced.map(|replaced| retyped(replaced, ty).map_err(inner)).transpose()
+    }
+
+    /// An expression of our own, which is kept by its kind; `None` if it needs a query.
+    fn at_once(&mut self, kind: (SqlType, Arc<str>), sql: impl FnOnce() -> String, values: &[Value]) -> Result<Option<Value>, Error> {
+        let known = self.session.procedural.own.get(&kind).cloned();
         let prepared = match known {
             Some(prepared) => prepared,
             None => {
-                let text = Text::read(&format!("CAST($1 AS {})", ast_type(to.ty)), Sql::Expression)?;
+                let text = Text::read(&sql(), Sql::Expression)?;
                 let prepared = Prepared { references: vec![], plan: Arc::new(text) };
-                if self.session.procedural.casts.len() >= CASTS_MAX {
-                    self.session.procedural.casts.clear();
+                if self.session.procedural.own.len() >= OWN_MAX {
+                    self.session.procedural.own.clear();
                 }
-                self.session.procedural.casts.insert(kind, prepared.clone());
+                self.session.procedural.own.insert(kind, prepared.clone());
                 prepared
             }
         };
-        text_in(&prepared)?.computed(&self.session.statement, std::slice::from_ref(value))
+        text_in(&prepared)?.computed(&self.session.statement, values)
     }
 
     /// The value of an expression that needs no query.
@@ -240,6 +257,9 @@ impl Host for SessionHost<'_> {
 
     fn replace<'a>(&'a mut self, whole: Value, ty: &'a Scalar, parts: Vec<Part>, with: Value) -> BoxFuture<'a, Result<Value, Error>> {
         async move {
+            if let Some(replaced) = self.replace_at_once(&whole, ty.ty, &parts, &with)? {
+                return Ok(replaced);
+            }
             let running = self.computed(replaced(&whole, ty, &parts, &with), ty.ty);
             running.await
         }
