@@ -16,10 +16,10 @@ use super::arrays::{
 };
 use super::canonical::{as_compared, canonical_array};
 use super::column_builders::{bools, int4s};
-use super::constant_sets::with_constant;
+use super::constant_sets::{with_constant, with_one_array};
 use super::enums::{lists_of_places, places_of};
 use super::native::{Call, is_text, no_function_of, shown_type, sql_error};
-use super::overloads::{Form, Function, Gives, Kind, form};
+use super::overloads::{Function, Gives, Kind, form};
 use super::regexp;
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape};
@@ -42,8 +42,8 @@ pub(super) fn operators() -> Vec<ScalarUDF> {
     vec![
         Function::udf("quire_array_overlaps", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, true))]),
         Function::udf("quire_array_contains", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, false))]),
-        Function::simplified("quire_any", quantifier(|call| quantified(call, true)), |args, info| with_constant(args, info, true)),
-        Function::simplified("quire_all", quantifier(|call| quantified(call, false)), |args, info| with_constant(args, info, false)),
+        quantifier::<true>("quire_any"),
+        quantifier::<false>("quire_all"),
     ]
 }
 
@@ -192,9 +192,10 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
 }
 
 /// With an array, or with one that is written in quotes and takes the value's type.
-fn quantifier(run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
-    let truth = Gives::Is(Kind::Bool);
-    vec![form(&[Kind::Text, Any, Kind::Array], truth, run), form(&[Kind::Text, Any, Kind::Text], truth, run)]
+fn quantifier<const ANY: bool>(name: &'static str) -> ScalarUDF {
+    let over = |takes| form(takes, Gives::Is(Kind::Bool), |call| quantified(call, ANY));
+    let forms = vec![over(&[Kind::Text, Any, Kind::Array]), over(&[Kind::Text, Any, Kind::Text])];
+    Function::simplified(name, forms, |args, info| with_constant(args, info, ANY), |args| with_one_array(args, ANY))
 }
 
 /// 42883, for a value and items that are not compared.

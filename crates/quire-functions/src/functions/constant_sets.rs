@@ -30,6 +30,8 @@ const AMONG: &str = "quire_among";
 const NOT_AMONG: &str = "quire_not_among";
 /// Scans look for so many values one by one, if they are a list.
 const LISTED_MAX: usize = 1024;
+/// Fewer rows are compared with all items sooner than a set is made of these.
+const SET_ROWS_MIN: usize = 16;
 
 /// `op ANY (array)` or `op ALL (array)` where op and array are constants; `None` where a call is as good.
 ///
@@ -40,35 +42,44 @@ pub(super) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
         return Ok(None);
     }
     let (_, field) = value.to_field(info.schema().as_ref())?;
-    // Those that are equal may have different fields.
-    if matches!(field.data_type(), DataType::Interval(_)) {
-        return Ok(None);
-    }
     let home = home_of(info.config_options());
     let Some(items) = items_for(array, &field, &home) else { return Ok(None) };
     let Some(op) = op.try_as_str().flatten() else { return Ok(None) };
-    let negated = match (op, any) {
-        ("=", true) => false,
-        ("<>", false) => true,
-        // Labels are in another order than values.
-        _ if matches!(SqlType::of_field(&field), Some(SqlType::Enum(_) | SqlType::Composite(_))) => return Ok(None),
-        _ => {
-            let Some(telling) = telling(&items, op, any) else { return Ok(None) };
-            if !is_text(&array.data_type()) && telling.len() == items.len() {
-                return Ok(None);
-            }
-            let function = if any { "quire_any" } else { "quire_all" };
-            let function = super::arrays::operators().into_iter().find(|udf| udf.name() == function);
-            let list = Expr::Literal(ScalarValue::List(Arc::new(one_list(telling))), None);
-            return Ok(function.map(|function| function.call(vec![args[0].clone(), value.clone(), list])));
-        }
+    if let Some(negated) = is_negated_set(op, any) {
+        let Some(among) = Among::of(&items, &field, negated, &home)? else { return Ok(None) };
+        let count = ScalarValue::UInt64(Some(among.items.len() as u64));
+        return Ok(Some(ScalarUDF::from(among).call(vec![value.clone(), Expr::Literal(count, None)])));
+    }
+    // Labels are in another order than values.
+    if matches!(SqlType::of_field(&field), Some(SqlType::Enum(_) | SqlType::Composite(_))) {
+        return Ok(None);
+    }
+    let Some(telling) = telling(&items, op, any).filter(|telling| is_text(&array.data_type()) || telling.len() < items.len()) else {
+        return Ok(None);
     };
-    // Of no items it is false even for NULL.
-    let Some(ty) = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty()) else { return Ok(None) };
-    let Some(items) = in_type(&items, &ty, field.data_type(), &home) else { return Ok(None) };
-    let count = ScalarValue::UInt64(Some(items.len() as u64));
-    let among = ScalarUDF::from(Among::new(items, negated)?);
-    Ok(Some(among.call(vec![value.clone(), Expr::Literal(count, None)])))
+    let function = if any { "quire_any" } else { "quire_all" };
+    let function = super::arrays::operators().into_iter().find(|udf| udf.name() == function);
+    let list = Expr::Literal(ScalarValue::List(Arc::new(one_list(telling))), None);
+    Ok(function.map(|function| function.call(vec![args[0].clone(), value.clone(), list])))
+}
+
+/// The same where the array is one for all rows of a batch, and known only now: that of a subquery, say.
+pub(super) fn with_one_array(args: &ScalarFunctionArgs, any: bool) -> Result<Option<ColumnarValue>> {
+    let [ColumnarValue::Scalar(op), ColumnarValue::Array(values), ColumnarValue::Scalar(array)] = args.args.as_slice() else {
+        return Ok(None);
+    };
+    let Some(negated) = op.try_as_str().flatten().and_then(|op| is_negated_set(op, any)) else { return Ok(None) };
+    if array.is_null() || values.len() < SET_ROWS_MIN {
+        return Ok(None);
+    }
+    let (field, home) = (&args.arg_fields[1], home_of(&args.config_options));
+    let Some(items) = items_for(array, field, &home) else { return Ok(None) };
+    Among::of(&items, field, negated, &home)?.map(|among| among.has(values)).transpose()
+}
+
+/// Of an operator that asks whether a value is in a set, or is not: which of the two.
+fn is_negated_set(op: &str, any: bool) -> Option<bool> {
+    (op == if any { "=" } else { "<>" }).then_some(!any)
 }
 
 /// What numbers in text are read as beside a numeric of 128 bits.
@@ -76,6 +87,10 @@ const READ_AS: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
 
 /// The items of a constant array, those of a text in the type of what they are compared with.
 fn items_for(array: &ScalarValue, compared: &Field, home: &Home<'_>) -> Option<ArrayRef> {
+    // Those that are equal may have different fields.
+    if matches!(compared.data_type(), DataType::Interval(_)) {
+        return None;
+    }
     let array = match is_text(&array.data_type()) {
         true => {
             let text: ArrayRef = Arc::new(StringViewArray::from(vec![array.try_as_str()??]));
@@ -150,10 +165,20 @@ struct Among {
 }
 
 impl Among {
-    fn new(items: ArrayRef, negated: bool) -> Result<Among> {
+    /// For values of a field; `None` where a call is as good.
+    fn of(items: &ArrayRef, field: &Field, negated: bool, home: &Home<'_>) -> Result<Option<Among>> {
+        // Of no items it is false even for NULL.
+        let ty = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty());
+        let Some(items) = ty.and_then(|ty| in_type(items, &ty, field.data_type(), home)) else { return Ok(None) };
         let schema = Arc::new(Schema::new(vec![Field::new("value", items.data_type().clone(), true)]));
         let set = InListExpr::try_new_from_array(Arc::new(Column::new("value", 0)), items.clone(), negated, &schema)?;
-        Ok(Among { items, negated, set, schema, signature: Signature::any(2, Volatility::Immutable) })
+        Ok(Some(Among { items, negated, set, schema, signature: Signature::any(2, Volatility::Immutable) }))
+    }
+
+    fn has(&self, values: &ArrayRef) -> Result<ColumnarValue> {
+        // Their types have met without texts that would be read.
+        let values = canonical_array(&values_as(values, self.items.data_type(), &Home::unknown())?);
+        self.set.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![values])?)
     }
 }
 
@@ -191,10 +216,7 @@ impl ScalarUDFImpl for Among {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let [value, _] = args.args.as_slice() else { return Err(DataFusionError::Internal("a set takes two arguments".into())) };
         let is_constant = matches!(value, ColumnarValue::Scalar(_));
-        let value = value.to_array(if is_constant { 1 } else { args.number_rows })?;
-        // Their types have met without texts that would be read.
-        let value = canonical_array(&values_as(&value, self.items.data_type(), &Home::unknown())?);
-        let found = self.set.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![value])?)?;
+        let found = self.has(&value.to_array(if is_constant { 1 } else { args.number_rows })?)?;
         match is_constant {
             true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&found.into_array(1)?, 0)?)),
             false => Ok(found),

@@ -257,10 +257,14 @@ pub(super) struct Function {
     forms: Vec<Form>,
     signature: Signature,
     simplify: Option<Simplify>,
+    shortcut: Option<Shortcut>,
 }
 
 /// What a call is where some of its arguments are constants, if that is anything else.
 type Simplify = fn(&[Expr], &SimplifyContext) -> Result<Option<Expr>>;
+
+/// What a call gives where some of its arguments are the same for all rows, if there is a shorter way to that.
+type Shortcut = fn(&ScalarFunctionArgs) -> Result<Option<ColumnarValue>>;
 
 impl Function {
     pub(super) fn udf(name: &'static str, forms: Vec<Form>) -> ScalarUDF {
@@ -269,14 +273,21 @@ impl Function {
 
     /// A function that depends on the session, the clock or chance.
     pub(super) fn of(name: &'static str, volatility: Volatility, forms: Vec<Form>) -> ScalarUDF {
-        let any = vec![TypeSignature::Nullary, TypeSignature::VariadicAny];
-        ScalarUDF::from(Function { name, forms, signature: Signature::one_of(any, volatility), simplify: None })
+        ScalarUDF::from(Function::new(name, volatility, forms))
     }
 
-    /// A function that the optimizer asks what a call with constants is.
-    pub(super) fn simplified(name: &'static str, forms: Vec<Form>, simplify: Simplify) -> ScalarUDF {
+    /// A function that the optimizer asks what a call with constants is, and that looks for such again when it runs.
+    pub(super) fn simplified(name: &'static str, forms: Vec<Form>, simplify: Simplify, shortcut: Shortcut) -> ScalarUDF {
+        ScalarUDF::from(Function {
+            simplify: Some(simplify),
+            shortcut: Some(shortcut),
+            ..Function::new(name, Volatility::Immutable, forms)
+        })
+    }
+
+    fn new(name: &'static str, volatility: Volatility, forms: Vec<Form>) -> Function {
         let any = vec![TypeSignature::Nullary, TypeSignature::VariadicAny];
-        ScalarUDF::from(Function { name, forms, signature: Signature::one_of(any, Volatility::Immutable), simplify: Some(simplify) })
+        Function { name, forms, signature: Signature::one_of(any, volatility), simplify: None, shortcut: None }
     }
 
     fn choose(&self, fields: &[FieldRef]) -> Result<&Form> {
@@ -336,6 +347,9 @@ impl ScalarUDFImpl for Function {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let form = self.choose(&args.arg_fields)?;
+        if let Some(value) = self.shortcut.map(|shortcut| shortcut(&args)).transpose()?.flatten() {
+            return Ok(value);
+        }
         let args = with_documents(form, args)?;
         invoke(&args, self.signature.volatility, |mut call| {
             for (i, array) in call.arrays.iter_mut().enumerate() {

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListArray, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::Result;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
 use quire_functions::functions::InTypes;
@@ -201,7 +201,7 @@ impl ScalarUDFImpl for TypeOf {
         let catalog = args.config_options.extensions.get::<InTypes>().map(InTypes::catalog).unwrap_or_default();
         let name = catalog.types.named_in(&name, |ty| quoted(&ty.name)).unwrap_or(name);
         let name = row_types_named_in(&name, |id| row_type_name(&catalog, id.0.into())).unwrap_or(name);
-        Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::Utf8(Some(name))))
+        Ok(ColumnarValue::Scalar(ScalarValue::Utf8(Some(name))))
     }
 }
 
@@ -247,15 +247,22 @@ impl ScalarUDFImpl for ArrayOfQuery {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let array = args.args[0].to_array(args.number_rows)?;
-        let Some(list) = array.as_list_opt::<i32>() else { return Ok(ColumnarValue::Array(array)) };
-        let DataType::List(item) = list.data_type() else { return Ok(ColumnarValue::Array(array)) };
-        // A NULL may still span values: only lists that are there keep theirs.
-        let lengths = (0..list.len()).map(|i| if list.is_null(i) { 0 } else { list.value_length(i) as usize });
-        let offsets = arrow::buffer::OffsetBuffer::from_lengths(lengths);
-        let kept: Vec<ArrayRef> = (0..list.len()).filter(|i| list.is_valid(*i)).map(|i| list.value(i)).collect();
-        let kept: Vec<&dyn Array> = kept.iter().map(AsRef::as_ref).collect();
-        let values = if kept.is_empty() { arrow::array::new_empty_array(item.data_type()) } else { arrow::compute::concat(&kept)? };
-        Ok(ColumnarValue::Array(Arc::new(ListArray::try_new(item.clone(), offsets, values, None)?)))
+        match &args.args[0] {
+            ColumnarValue::Array(arrays) => or_empty(arrays.clone()).map(ColumnarValue::Array),
+            // One for all rows is not written out for each.
+            ColumnarValue::Scalar(array) => ScalarValue::try_from_array(&or_empty(array.to_array()?)?, 0).map(ColumnarValue::Scalar),
+        }
     }
+}
+
+fn or_empty(array: ArrayRef) -> Result<ArrayRef> {
+    let Some(list) = array.as_list_opt::<i32>().filter(|list| list.null_count() > 0) else { return Ok(array) };
+    let DataType::List(item) = list.data_type() else { return Ok(array) };
+    // A NULL may still span values: only lists that are there keep theirs.
+    let lengths = (0..list.len()).map(|i| if list.is_null(i) { 0 } else { list.value_length(i) as usize });
+    let offsets = arrow::buffer::OffsetBuffer::from_lengths(lengths);
+    let kept: Vec<ArrayRef> = (0..list.len()).filter(|i| list.is_valid(*i)).map(|i| list.value(i)).collect();
+    let kept: Vec<&dyn Array> = kept.iter().map(AsRef::as_ref).collect();
+    let values = if kept.is_empty() { arrow::array::new_empty_array(item.data_type()) } else { arrow::compute::concat(&kept)? };
+    Ok(Arc::new(ListArray::try_new(item.clone(), offsets, values, None)?))
 }
