@@ -168,6 +168,7 @@ files! {
     select_outer_values,
     select_parenthesized,
     select_recursive,
+    select_searching_joins,
     select_simplified,
     select_subqueries,
     select_subqueries_further_out,

@@ -3,7 +3,7 @@
 //! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
 //! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
 
-mod condition;
+pub(super) mod condition;
 mod once;
 mod row_by_row;
 pub(crate) mod union_order;
@@ -39,6 +39,7 @@ use futures::{StreamExt, stream};
 use quire_kit::{cancel, clock};
 use quire_walk::Walk;
 
+use crate::execution::searching_join;
 use window_rows::{Account, Accounts, CountedExec, Keeps};
 
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
@@ -145,7 +146,7 @@ pub(crate) struct AttendedExec {
     /// As it is in the plan.
     operator: Arc<dyn ExecutionPlan>,
     /// What runs: the same, for a window function over rows that are counted, for a nested loop over a side that is read once. Or its
-    /// [`replacement`].
+    /// [`replacement`], or a join that searches.
     runs: Arc<dyn ExecutionPlan>,
     keeps: Option<(Keeps, Accounts)>,
 }
@@ -153,7 +154,8 @@ pub(crate) struct AttendedExec {
 impl AttendedExec {
     fn new(operator: Arc<dyn ExecutionPlan>, keeps: Option<Keeps>) -> Result<AttendedExec> {
         let Some(keeps) = keeps else {
-            let runs = replacement(operator.as_ref())?.map_or_else(|| once::asking_once(operator.clone()), Ok)?;
+            let replaced = replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator));
+            let runs = replaced.map_or_else(|| once::asking_once(operator.clone()), Ok)?;
             return Ok(AttendedExec { runs, operator, keeps: None });
         };
         let accounts = Accounts::default();

@@ -1,6 +1,7 @@
 //! Physical operators that pause, count their memory, end when their statement is cancelled, and keep PostgreSQL's order of calls and of a
-//! union's rows.
+//! union's rows; and a join that looks for rows in their order.
 
 pub(crate) mod cancellable_rules;
 pub(crate) mod guarded_operators;
+mod searching_join;
 pub(crate) mod task_context;

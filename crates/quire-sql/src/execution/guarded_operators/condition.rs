@@ -25,6 +25,11 @@ pub(super) fn attended(join: &NestedLoopJoinExec) -> Result<Option<Arc<dyn Execu
     Ok(Some(Arc::new(copy.with_filter(Some(filter)).with_projection_ref(join.projection().clone()).build()?)))
 }
 
+/// A condition as it was before.
+pub(in crate::execution) fn within(condition: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
+    condition.downcast_ref::<Condition>().map_or(condition, |attended| &attended.0)
+}
+
 #[derive(Debug, Eq)]
 struct Condition(Arc<dyn PhysicalExpr>);
 

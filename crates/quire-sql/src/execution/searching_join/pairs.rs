@@ -1,0 +1,248 @@
+//! The rows of one partition of a searching join: pairs that meet, and then the rows that count by whether they have met any.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use arrow::array::{ArrayRef, AsArray, BooleanArray, UInt32Array, new_null_array};
+use arrow::compute::{concat_batches, take};
+use arrow::datatypes::{Field, SchemaRef};
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::{DataFusionError, JoinSide, JoinType, Result};
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::physical_plan::SendableRecordBatchStream;
+use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
+use datafusion::physical_plan::metrics::Time;
+use futures::TryStreamExt;
+use quire_kit::cancel;
+
+use super::search::{Finder, Search, Sorted};
+use crate::execution::guarded_operators::bytes_of;
+
+/// Of the right side, sorted at a time: that takes some 100 ms, in which nobody looks whether it is still wanted.
+const SORTED_ROWS_MAX: usize = 1 << 20;
+/// For each row and key: a value, twice, and its place.
+const KEY_BYTES: usize = 36;
+
+/// What is the same for all rows.
+pub(super) struct Join {
+    pub(super) kind: JoinType,
+    pub(super) search: Search,
+    pub(super) filter: JoinFilter,
+    pub(super) columns: Vec<ColumnIndex>,
+    pub(super) schema: SchemaRef,
+}
+
+impl Join {
+    fn gives_pairs(&self) -> bool {
+        matches!(self.kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full)
+    }
+
+    /// Whether a row of a side is given by itself, if it has met any or none.
+    fn gives_alone(&self, side: JoinSide, has_met: bool) -> bool {
+        match (self.kind, side) {
+            (JoinType::LeftMark, JoinSide::Left) | (JoinType::RightMark, JoinSide::Right) => true,
+            (JoinType::LeftSemi, JoinSide::Left) | (JoinType::RightSemi, JoinSide::Right) => has_met,
+            (JoinType::Left | JoinType::LeftAnti, JoinSide::Left) | (JoinType::Right | JoinType::RightAnti, JoinSide::Right) => !has_met,
+            (kind, _) => kind == JoinType::Full && !has_met,
+        }
+    }
+
+    /// Of some rows of a side, by their numbers and whether they have met any, those that are given by themselves.
+    fn alone(&self, side: JoinSide, rows: &RecordBatch, met: impl Iterator<Item = (u32, bool)>) -> Result<RecordBatch> {
+        let (numbers, marks): (Vec<u32>, Vec<bool>) = met.filter(|(_, has_met)| self.gives_alone(side, *has_met)).unzip();
+        let numbers = UInt32Array::from(numbers);
+        batch(&self.schema, &self.columns, numbers.len(), |column, field| match column.side {
+            JoinSide::None => Ok(Arc::new(BooleanArray::from(marks.clone()))),
+            own if own == side => Ok(take(rows.column(column.index), &numbers, None)?),
+            _ => Ok(new_null_array(field.data_type(), numbers.len())),
+        })
+    }
+}
+
+/// The memory for rows that are put together with others, and sorted.
+pub(super) fn room_for(rows: &RecordBatch, join: &Join) -> usize {
+    2 * rows.columns().iter().map(bytes_of).sum::<usize>() + rows.num_rows() * join.search.keys.len() * KEY_BYTES
+}
+
+fn batch(
+    schema: &SchemaRef,
+    columns: &[ColumnIndex],
+    rows: usize,
+    values: impl Fn(&ColumnIndex, &Field) -> Result<ArrayRef>,
+) -> Result<RecordBatch> {
+    let arrays = columns.iter().zip(schema.fields()).map(|(column, field)| values(column, field)).collect::<Result<_>>()?;
+    Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
+}
+
+/// The left side.
+pub(super) struct Kept {
+    rows: RecordBatch,
+    /// If it is the one that is sorted.
+    sorted: Option<Arc<Sorted>>,
+    met: Vec<AtomicBool>,
+    /// Partitions that may still meet some. The last one gives the rows that are alone.
+    open: AtomicUsize,
+    _memory: MemoryReservation,
+}
+
+impl Kept {
+    pub(super) fn new(rows: RecordBatch, join: &Join, partitions: usize, memory: MemoryReservation) -> Result<Kept> {
+        let too_many = |_| DataFusionError::ResourcesExhausted("a join keeps more rows than it can number".into());
+        let met = (0..u32::try_from(rows.num_rows()).map_err(too_many)?).map(|_| AtomicBool::new(false)).collect();
+        let sorted = (join.search.sorted == JoinSide::Left).then(|| join.search.sort(&rows));
+        Ok(Kept { rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
+    }
+}
+
+/// Rows of the right side, and how far they have come.
+struct Part {
+    rows: RecordBatch,
+    met: Vec<bool>,
+    finder: Finder,
+    /// Rows that are still to look, of the side that is not sorted.
+    seeking: std::ops::Range<u32>,
+    /// What the one before those has found and is not paired with yet.
+    found: Vec<u32>,
+}
+
+impl Part {
+    /// The next pairs that may meet: rows that have looked, and rows that were found.
+    fn pairs(&mut self, most: usize) -> (Vec<u32>, Vec<u32>) {
+        let (mut seeking, mut found) = (vec![], vec![]);
+        let last = self.seeking.start.saturating_add(most as u32);
+        while found.len() < most {
+            if self.found.is_empty() {
+                let Some(row) = (self.seeking.start < last).then(|| self.seeking.next()).flatten() else { break };
+                self.finder.find(row as usize, &mut self.found);
+                self.found.reverse();
+            }
+            let from = self.found.len().saturating_sub(most - found.len());
+            found.extend(self.found.drain(from..).rev());
+            seeking.resize(found.len(), self.seeking.start - 1);
+        }
+        (seeking, found)
+    }
+}
+
+enum Step {
+    /// More of the right side is to be read.
+    Read,
+    Pair(Box<Part>),
+    /// Rows of the right side are given by themselves, from one on.
+    RightAlone(Box<Part>, usize),
+    LeftAlone(usize),
+    Done,
+}
+
+pub(super) struct Joining {
+    join: Arc<Join>,
+    left: Arc<Kept>,
+    /// `None` behind its end.
+    right: Option<SendableRecordBatchStream>,
+    step: Step,
+    batch_rows: usize,
+    memory: MemoryReservation,
+    time: Time,
+}
+
+impl Joining {
+    pub(super) fn new(join: Arc<Join>, left: Arc<Kept>, right: SendableRecordBatchStream, context: &TaskContext, time: Time) -> Joining {
+        let memory = MemoryConsumer::new("SearchingJoin").register(context.memory_pool());
+        Joining { join, left, right: Some(right), step: Step::Read, batch_rows: context.session_config().batch_size(), memory, time }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        loop {
+            cancel::check().map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))?;
+            let rows = match std::mem::replace(&mut self.step, Step::Done) {
+                Step::Read => {
+                    self.step = match self.read().await? {
+                        Some(part) => Step::Pair(Box::new(part)),
+                        None if self.left.open.fetch_sub(1, Ordering::AcqRel) == 1 => Step::LeftAlone(0),
+                        None => Step::Done,
+                    };
+                    continue;
+                }
+                Step::Pair(mut part) => {
+                    let rows = self.paired(&mut part)?;
+                    self.step = if part.seeking.is_empty() && part.found.is_empty() { Step::RightAlone(part, 0) } else { Step::Pair(part) };
+                    rows
+                }
+                Step::RightAlone(part, from) => {
+                    let to = part.met.len().min(from + self.batch_rows);
+                    let rows = self.join.alone(JoinSide::Right, &part.rows, (from..to).map(|row| (row as u32, part.met[row])))?;
+                    self.step = if to < part.met.len() { Step::RightAlone(part, to) } else { Step::Read };
+                    rows
+                }
+                Step::LeftAlone(from) => {
+                    let Kept { rows, met, .. } = self.left.as_ref();
+                    let to = met.len().min(from + self.batch_rows);
+                    self.step = if to < met.len() { Step::LeftAlone(to) } else { Step::Done };
+                    self.join.alone(JoinSide::Left, rows, (from..to).map(|row| (row as u32, met[row].load(Ordering::Relaxed))))?
+                }
+                Step::Done => return Ok(None),
+            };
+            if rows.num_rows() > 0 {
+                return Ok(Some(rows));
+            }
+        }
+    }
+
+    /// The next rows of the right side. To be sorted they are as many as will look among them, or fewer where memory is short.
+    async fn read(&mut self) -> Result<Option<Part>> {
+        let wanted = if self.left.sorted.is_some() { 1 } else { self.left.rows.num_rows().min(SORTED_ROWS_MAX) };
+        let (mut batches, mut count) = (vec![], 0);
+        self.memory.free();
+        while let Some(right) = self.right.as_mut().filter(|_| count < wanted) {
+            let Some(batch) = right.try_next().await? else {
+                self.right = None;
+                break;
+            };
+            let has_room = self.memory.try_grow(room_for(&batch, &self.join)).is_ok();
+            count += batch.num_rows();
+            batches.push(batch);
+            if !has_room {
+                break;
+            }
+        }
+        let Some(first) = batches.first() else { return Ok(None) };
+        let _timer = self.time.timer();
+        let (rows, search) = (concat_batches(&first.schema(), &batches)?, &self.join.search);
+        let (sorted, seeking) = match &self.left.sorted {
+            Some(sorted) => (sorted.clone(), &rows),
+            None => (search.sort(&rows), &self.left.rows),
+        };
+        let (finder, seeking) = (search.finder(sorted, seeking), 0..seeking.num_rows() as u32);
+        Ok(Some(Part { met: vec![false; rows.num_rows()], rows, finder, seeking, found: vec![] }))
+    }
+
+    /// Asks the condition of the next pairs.
+    fn paired(&self, part: &mut Part) -> Result<RecordBatch> {
+        let _timer = self.time.timer();
+        let Join { filter, schema, columns, search, .. } = self.join.as_ref();
+        let (seeking, found) = part.pairs(self.batch_rows);
+        if found.is_empty() {
+            return Ok(RecordBatch::new_empty(schema.clone()));
+        }
+        let (left, right) = if search.sorted == JoinSide::Left { (found, seeking) } else { (seeking, found) };
+        let of_pairs = |schema, columns, left: &UInt32Array, right: &UInt32Array| {
+            batch(schema, columns, left.len(), |column, _| match column.side {
+                JoinSide::Left => Ok(take(self.left.rows.column(column.index), left, None)?),
+                _ => Ok(take(part.rows.column(column.index), right, None)?),
+            })
+        };
+        let (left, right) = (UInt32Array::from(left), UInt32Array::from(right));
+        let truths =
+            filter.expression().evaluate(&of_pairs(filter.schema(), filter.column_indices(), &left, &right)?)?.into_array(left.len())?;
+        let meet = |rows: &UInt32Array| {
+            let rows = rows.values().iter().zip(truths.as_boolean()).filter(|(_, truth)| *truth == Some(true));
+            UInt32Array::from_iter_values(rows.map(|(row, _)| *row))
+        };
+        let (left, right) = (meet(&left), meet(&right));
+        let rows = if self.join.gives_pairs() { of_pairs(schema, columns, &left, &right)? } else { RecordBatch::new_empty(schema.clone()) };
+        left.values().iter().for_each(|row| self.left.met[*row as usize].store(true, Ordering::Relaxed));
+        right.values().iter().for_each(|row| part.met[*row as usize] = true);
+        Ok(rows)
+    }
+}

@@ -1,0 +1,361 @@
+//! Which rows of a join's one side a row of the other may meet, as far as the condition tells by their order.
+//!
+//! It may find more than meet, and never fewer: bounds count as included, and where a key or a bound fails to be computed all rows are found. The
+//! condition may keep such a row from it, and fails by itself if not.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, DynComparator, ListArray, UInt32Array, make_comparator};
+use arrow::compute::{SortOptions, cast, sort_to_indices, take};
+use arrow::datatypes::DataType;
+use arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{JoinSide, Result, ScalarValue};
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, Column, Literal};
+use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::joins::utils::JoinFilter;
+use datafusion::physical_plan::projection::ProjectionExec;
+use quire_functions::functions::canonical_array;
+use quire_walk::Walk;
+
+use crate::execution::guarded_operators::condition;
+use crate::values::Arrays;
+
+type Expression = Arc<dyn PhysicalExpr>;
+
+const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
+
+/// What a condition tells.
+pub(super) struct Search {
+    /// The side that is sorted.
+    pub(super) sorted: JoinSide,
+    /// What it is sorted by, for each by itself.
+    pub(super) keys: Vec<Expression>,
+    wanted: Wanted<Expression>,
+}
+
+/// What a row of the other side wants of keys, which go by their numbers.
+enum Wanted<T> {
+    Between(usize, T, T),
+    /// Also where either is NULL.
+    NotUnequal(usize, T),
+    /// One of an array's items.
+    Among(usize, T),
+    Any(Vec<Wanted<T>>),
+    All(Vec<Wanted<T>>),
+}
+
+impl Search {
+    pub(super) fn of(filter: &JoinFilter, sides: [&Arc<dyn ExecutionPlan>; 2]) -> Option<Search> {
+        let condition = condition::within(filter.expression());
+        if is_volatile(condition) {
+            return None;
+        }
+        [JoinSide::Left, JoinSide::Right].into_iter().find_map(|sorted| {
+            let mut reader = Reader { filter, sides, sorted, keys: vec![] };
+            let wanted = reader.all(condition)?;
+            Some(Search { sorted, keys: reader.keys, wanted })
+        })
+    }
+
+    /// Sorts rows of the one side.
+    pub(super) fn sort(&self, rows: &RecordBatch) -> Arc<Sorted> {
+        let by = |key: &Expression| {
+            let values = comparable(&key.evaluate(rows)?.into_array(rows.num_rows())?)?;
+            let rows = sort_to_indices(&values, Some(ASCENDING), None)?;
+            Ok(Order { values: take(&values, &rows, None)?, filled: values.len() - values.null_count(), rows })
+        };
+        Arc::new(Sorted { rows: rows.num_rows(), orders: unless_failed(self.keys.iter().map(by).collect()) })
+    }
+
+    /// Makes ready for rows of the other side to look among them.
+    pub(super) fn finder(&self, sorted: Arc<Sorted>, rows: &RecordBatch) -> Finder {
+        let wanted = sorted.orders.as_ref().and_then(|orders| unless_failed(self.wanted.of_rows(rows, orders)));
+        Finder { sorted, wanted, spans: vec![] }
+    }
+}
+
+fn unless_failed<T>(computed: Result<T>) -> Option<T> {
+    computed.inspect_err(|error| tracing::debug!(%error, "a join tries all pairs of some rows")).ok()
+}
+
+/// The type in which values are sorted, if their order there is that of the comparisons.
+fn compared_as(ty: &DataType) -> Option<DataType> {
+    use DataType as T;
+    match ty {
+        T::Int16 | T::Int32 | T::Int64 => Some(T::Int64),
+        T::Utf8 | T::LargeUtf8 | T::Utf8View => Some(T::Utf8View),
+        T::Float32 | T::Float64 | T::Decimal128(..) | T::Date32 | T::Time64(_) | T::Timestamp(..) => Some(ty.clone()),
+        T::Binary | T::LargeBinary | T::BinaryView | T::FixedSizeBinary(_) => Some(ty.clone()),
+        _ => None,
+    }
+}
+
+fn comparable(values: &ArrayRef) -> Result<ArrayRef> {
+    match compared_as(values.data_type()) {
+        Some(ty) if ty.is_floating() => Ok(canonical_array(values)),
+        Some(ty) => Ok(cast(values, &ty)?),
+        None => Ok(values.clone()),
+    }
+}
+
+/// Takes a condition apart.
+struct Reader<'a> {
+    filter: &'a JoinFilter,
+    sides: [&'a Arc<dyn ExecutionPlan>; 2],
+    sorted: JoinSide,
+    keys: Vec<Expression>,
+}
+
+impl Reader<'_> {
+    /// Of conditions that all have to hold. `None` where none of them tells anything.
+    fn all(&mut self, condition: &Expression) -> Option<Wanted<Expression>> {
+        let conditions = conjuncts(condition);
+        let mut all: Vec<_> = conditions.iter().filter_map(|condition| self.one(condition)).collect();
+        let compared: Vec<_> = conditions.iter().filter_map(|condition| self.compared(condition)).collect();
+        for (key, _, low) in compared.iter().filter(|(_, op, _)| matches!(op, Operator::Gt | Operator::GtEq)) {
+            if let Some((_, _, high)) = compared.iter().find(|(same, op, _)| same == key && matches!(op, Operator::Lt | Operator::LtEq)) {
+                all.push(Wanted::Between(self.number(key), low.clone(), high.clone()));
+            }
+        }
+        if all.len() > 1 { Some(Wanted::All(all)) } else { all.pop() }
+    }
+
+    fn one(&mut self, condition: &Expression) -> Option<Wanted<Expression>> {
+        if let Some(call) = condition.downcast_ref::<ScalarFunctionExpr>() {
+            return self.among(call);
+        }
+        if let Some((others, last)) = in_turn(condition, true) {
+            return others.into_iter().chain([last]).map(|part| self.all(part)).collect::<Option<_>>().map(Wanted::Any);
+        }
+        let binary = condition.downcast_ref::<BinaryExpr>()?;
+        match binary.op() {
+            Operator::Or => Some(Wanted::Any(vec![self.all(binary.left())?, self.all(binary.right())?])),
+            // As NOT IN compares rows.
+            Operator::IsDistinctFrom if is_truth(binary.right(), false) => {
+                let compared: Vec<_> = split_conjunction(binary.left()).into_iter().filter_map(|part| self.compared(part)).collect();
+                let equal = compared.into_iter().filter(|(_, op, _)| *op == Operator::Eq);
+                let all: Vec<_> = equal.map(|(key, _, value)| Wanted::NotUnequal(self.number(&key), value)).collect();
+                (!all.is_empty()).then_some(Wanted::All(all))
+            }
+            _ => match self.compared(condition)? {
+                (key, Operator::Eq, value) => Some(Wanted::Between(self.number(&key), value.clone(), value)),
+                (key, Operator::IsNotDistinctFrom, value) => Some(Wanted::NotUnequal(self.number(&key), value)),
+                _ => None,
+            },
+        }
+    }
+
+    /// `key = ANY (array)`
+    fn among(&mut self, call: &ScalarFunctionExpr) -> Option<Wanted<Expression>> {
+        let ("quire_any", [op, key, array]) = (call.name(), call.args()) else { return None };
+        let (Some("="), DataType::List(item)) = (constant(op)?.try_as_str()?, self.type_of(array)?) else { return None };
+        // Numerics are equal in other bytes.
+        let ty = compared_as(item.data_type()).filter(|ty| *ty != DataType::LargeBinary)?;
+        let (own, array) = (self.over(key, self.sorted)?, self.over(array, self.sorted.negate())?);
+        (compared_as(&self.type_of(key)?)? == ty).then(|| Wanted::Among(self.number(&own), array))
+    }
+
+    /// A comparison of the two sides: the key, the operator behind it, and the value.
+    fn compared(&self, condition: &Expression) -> Option<(Expression, Operator, Expression)> {
+        let binary = condition.downcast_ref::<BinaryExpr>()?;
+        if compared_as(&self.type_of(binary.left())?)? != compared_as(&self.type_of(binary.right())?)? {
+            return None;
+        }
+        let turned = |key, op: Option<Operator>, value| Some((self.over(key, self.sorted)?, op?, self.over(value, self.sorted.negate())?));
+        turned(binary.left(), Some(*binary.op()), binary.right()).or_else(|| turned(binary.right(), binary.op().swap(), binary.left()))
+    }
+
+    fn type_of(&self, expr: &Expression) -> Option<DataType> {
+        expr.data_type(self.filter.schema()).ok()
+    }
+
+    /// An expression over the rows of a side, if it reads that side and no other.
+    fn over(&self, expr: &Expression, side: JoinSide) -> Option<Expression> {
+        let (columns, places) = (collect_columns(expr), self.filter.column_indices());
+        if columns.is_empty() || columns.iter().any(|column| places[column.index()].side != side) {
+            return None;
+        }
+        let rows = self.sides[usize::from(side == JoinSide::Right)];
+        let moved = expr.clone().transform_up(|expr| {
+            Ok(match expr.downcast_ref::<Column>() {
+                Some(column) => Transformed::yes(first_alike(rows, places[column.index()].index)),
+                None => Transformed::no(expr),
+            })
+        });
+        moved.ok().map(|moved| moved.data)
+    }
+
+    fn number(&mut self, key: &Expression) -> usize {
+        self.keys.iter().position(|known| known == key).unwrap_or_else(|| {
+            self.keys.push(key.clone());
+            self.keys.len() - 1
+        })
+    }
+}
+
+/// The conditions that all hold where one does.
+fn conjuncts<'a>(condition: &'a Expression) -> Vec<&'a Expression> {
+    let of_part = |part: &'a Expression| {
+        let Some((failures, last)) = in_turn(part, false) else { return vec![part] };
+        let tests = failures.into_iter().filter_map(|failure| failure.downcast_ref::<BinaryExpr>());
+        let not_true = tests.filter(|test| *test.op() == Operator::IsDistinctFrom && is_truth(test.right(), true));
+        not_true.map(BinaryExpr::left).chain([last]).flat_map(conjuncts).collect()
+    };
+    split_conjunction(condition).into_iter().flat_map(of_part).collect()
+}
+
+/// AND and OR as they are where an operand may fail: the conditions of a CASE that give this truth, and what it is otherwise.
+fn in_turn(condition: &Expression, truth: bool) -> Option<(Vec<&Expression>, &Expression)> {
+    let case = condition.downcast_ref::<CaseExpr>().filter(|case| case.expr().is_none())?;
+    let conditions = case.when_then_expr().iter().map(|(when, then)| is_truth(then, truth).then_some(when));
+    Some((conditions.collect::<Option<_>>()?, case.else_expr()?))
+}
+
+fn is_truth(expr: &Expression, truth: bool) -> bool {
+    constant(expr) == Some(&ScalarValue::Boolean(Some(truth)))
+}
+
+/// The first column with the values of this one: what a condition computes of a side is a column of that, once for each time that it stands there.
+fn first_alike(rows: &Arc<dyn ExecutionPlan>, at: usize) -> Expression {
+    let first = match (rows.downcast_ref::<ProjectionExec>(), rows.children().as_slice()) {
+        (Some(list), _) => {
+            list.expr().iter().position(|item| item.expr.eq(&list.expr()[at].expr) && !is_volatile(&item.expr)).unwrap_or(at)
+        }
+        (None, [input]) if input.schema() == rows.schema() => return first_alike(input, at),
+        _ => at,
+    };
+    Arc::new(Column::new(rows.schema().field(first).name(), first))
+}
+
+fn constant(expr: &Expression) -> Option<&ScalarValue> {
+    expr.downcast_ref::<Literal>().map(Literal::value)
+}
+
+/// Rows in the order of each key.
+pub(super) struct Sorted {
+    rows: usize,
+    orders: Option<Vec<Order>>,
+}
+
+/// By rank, NULLs last.
+struct Order {
+    values: ArrayRef,
+    rows: UInt32Array,
+    /// Those that are not NULL.
+    filled: usize,
+}
+
+/// Values that are looked for: one for each row, or the items of its array.
+struct Sought {
+    values: ArrayRef,
+    arrays: Option<ListArray>,
+    /// Of a rank with one of them.
+    compare: DynComparator,
+}
+
+impl Sought {
+    /// The ranks from one of these to one of others; none if either is NULL.
+    fn up_to(&self, high: &Sought, at: usize, order: &Order) -> Range<usize> {
+        if self.values.is_null(at) || high.values.is_null(at) {
+            return 0..0;
+        }
+        let from = first_of(0..order.filled, |rank| (self.compare)(rank, at).is_ge());
+        from..first_of(from..order.filled, |rank| (high.compare)(rank, at).is_gt())
+    }
+}
+
+/// The first of the ranks that is such a one, as all behind it are; else their end.
+fn first_of(mut ranks: Range<usize>, is_such: impl Fn(usize) -> bool) -> usize {
+    while !ranks.is_empty() {
+        let middle = ranks.start + ranks.len() / 2;
+        ranks = if is_such(middle) { ranks.start..middle } else { middle + 1..ranks.end };
+    }
+    ranks.start
+}
+
+impl Wanted<Expression> {
+    fn of_rows(&self, rows: &RecordBatch, orders: &[Order]) -> Result<Wanted<Sought>> {
+        let sought = |key: usize, expr: &Expression| -> Result<Sought> {
+            let values = expr.evaluate(rows)?.into_array(rows.num_rows())?;
+            let arrays = values.as_list_opt::<i32>().map(|arrays| Arrays::of(arrays).lists);
+            let values = comparable(arrays.as_ref().map_or(&values, ListArray::values))?;
+            Ok(Sought { compare: make_comparator(&orders[key].values, &values, ASCENDING)?, values, arrays })
+        };
+        let each = |parts: &[Wanted<Expression>]| parts.iter().map(|part| part.of_rows(rows, orders)).collect::<Result<Vec<_>>>();
+        Ok(match self {
+            Wanted::Between(key, low, high) => Wanted::Between(*key, sought(*key, low)?, sought(*key, high)?),
+            Wanted::NotUnequal(key, value) => Wanted::NotUnequal(*key, sought(*key, value)?),
+            Wanted::Among(key, array) => Wanted::Among(*key, sought(*key, array)?),
+            Wanted::Any(parts) => Wanted::Any(each(parts)?),
+            Wanted::All(parts) => Wanted::All(each(parts)?),
+        })
+    }
+}
+
+/// Ranks in the order of a key.
+type Span = (usize, Range<usize>);
+
+impl Wanted<Sought> {
+    /// Adds where a row finds what it wants.
+    fn spans(&self, row: usize, orders: &[Order], spans: &mut Vec<Span>) {
+        match self {
+            Wanted::Between(key, low, high) => spans.push((*key, low.up_to(high, row, &orders[*key]))),
+            Wanted::NotUnequal(key, value) => {
+                let order = &orders[*key];
+                let equal = if value.values.is_null(row) { 0..order.filled } else { value.up_to(value, row, order) };
+                spans.extend([(*key, equal), (*key, order.filled..order.rows.len())]);
+            }
+            Wanted::Among(key, items) => {
+                let offsets = items.arrays.iter().filter(|arrays| arrays.is_valid(row)).map(ListArray::value_offsets);
+                let places = offsets.flat_map(|offsets| offsets[row] as usize..offsets[row + 1] as usize);
+                spans.extend(places.map(|at| (*key, items.up_to(items, at, &orders[*key]))));
+            }
+            Wanted::Any(parts) => parts.iter().for_each(|part| part.spans(row, orders, spans)),
+            // What finds the fewest.
+            Wanted::All(parts) => {
+                let (first, mut fewest) = (spans.len(), usize::MAX);
+                for part in parts {
+                    let own = spans.len();
+                    part.spans(row, orders, spans);
+                    let found = spans[own..].iter().map(|(_, ranks)| ranks.len()).sum();
+                    spans.drain(if found < fewest { first..own } else { own..spans.len() });
+                    fewest = fewest.min(found);
+                }
+            }
+        }
+    }
+}
+
+/// Looks among sorted rows for some of the other side.
+pub(super) struct Finder {
+    sorted: Arc<Sorted>,
+    wanted: Option<Wanted<Sought>>,
+    spans: Vec<Span>,
+}
+
+impl Finder {
+    /// Puts the rows into `found` that one may meet, each once.
+    pub(super) fn find(&mut self, row: usize, found: &mut Vec<u32>) {
+        found.clear();
+        let (Some(wanted), Some(orders)) = (&self.wanted, &self.sorted.orders) else { return found.extend(0..self.sorted.rows as u32) };
+        self.spans.clear();
+        wanted.spans(row, orders, &mut self.spans);
+        self.spans.retain(|(_, ranks)| !ranks.is_empty());
+        // An array may have an item many times.
+        self.spans.sort_unstable_by_key(|(key, ranks)| (*key, ranks.start, ranks.end));
+        self.spans.dedup();
+        for (key, ranks) in &self.spans {
+            found.extend_from_slice(&orders[*key].rows.values()[ranks.clone()]);
+        }
+        if self.spans.len() > 1 {
+            found.sort_unstable();
+            found.dedup();
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! A searching join gives the rows of the nested loop that it stands for.
+#![allow(clippy::unwrap_used)]
+
+use arrow::array::{ArrayRef, Int32Array};
+use arrow::datatypes::{DataType, Field, Schema};
+use arrow::record_batch::RecordBatch;
+use arrow::util::display::array_value_to_string;
+use datafusion::common::JoinType;
+use datafusion::logical_expr::{Expr, col, lit};
+use datafusion::physical_plan::collect;
+use datafusion::physical_plan::joins::utils::JoinFilter;
+use datafusion::prelude::{SessionConfig, SessionContext};
+use proptest::prelude::*;
+
+use super::*;
+
+type Row = (Option<i32>, Option<i32>);
+
+const KINDS: [JoinType; 10] = [
+    JoinType::Inner,
+    JoinType::Left,
+    JoinType::Right,
+    JoinType::Full,
+    JoinType::LeftSemi,
+    JoinType::RightSemi,
+    JoinType::LeftAnti,
+    JoinType::RightAnti,
+    JoinType::LeftMark,
+    JoinType::RightMark,
+];
+
+/// The left side has `a` and `b`, the right one `x` and `y`.
+fn conditions() -> Vec<Expr> {
+    let [a, b, x, y] = ["a", "b", "x", "y"].map(|name| move || col(name));
+    vec![
+        a().gt(x()).and(a().lt_eq(y())),
+        x().gt_eq(a()).and((a() + lit(3)).gt(x())).and(b().not_eq(y())),
+        a().eq(x()).or(a().eq(y())).or(b().eq(x()).and(a().lt(y()))),
+        a().gt(x() - lit(9)).and(a().lt(x() + lit(9))).and(b().gt_eq(y())).and(b().lt_eq(y() + lit(1))),
+        a().eq(x()).and(b().eq(y())).is_not_false(),
+    ]
+}
+
+/// In partitions of batches of 7 rows.
+fn side(names: [&str; 2], rows: &[Row], partitions: usize) -> Arc<dyn ExecutionPlan> {
+    let schema = Arc::new(Schema::new(names.map(|name| Field::new(name, DataType::Int32, true)).to_vec()));
+    let mut batches = vec![vec![]; partitions];
+    for (at, rows) in rows.chunks(7).enumerate() {
+        let (one, other): (Vec<_>, Vec<_>) = rows.iter().copied().unzip();
+        let columns = [one, other].map(|values| Arc::new(Int32Array::from(values)) as ArrayRef);
+        batches[at % partitions].push(RecordBatch::try_new(schema.clone(), columns.to_vec()).unwrap());
+    }
+    MemorySourceConfig::try_new_exec(&batches, schema, None).unwrap()
+}
+
+fn nested(left: &[Row], right: &[Row], condition: Expr, kind: JoinType) -> Arc<dyn ExecutionPlan> {
+    let (left, right) = (side(["a", "b"], left, 1), side(["x", "y"], right, 3));
+    let both = Schema::try_merge([left.schema().as_ref().clone(), right.schema().as_ref().clone()]).unwrap();
+    let condition = SessionContext::new().create_physical_expr(condition, &both.clone().try_into().unwrap()).unwrap();
+    let filter = JoinFilter::new(condition, JoinFilter::build_column_indices(vec![0, 1], vec![0, 1]), Arc::new(both));
+    Arc::new(NestedLoopJoinExec::try_new(left, right, Some(filter), &kind, None).unwrap())
+}
+
+async fn rows_of(plan: Arc<dyn ExecutionPlan>) -> Vec<Vec<String>> {
+    let context = SessionContext::new_with_config(SessionConfig::new().with_batch_size(16)).task_ctx();
+    let mut rows = vec![];
+    for batch in collect(plan, context).await.unwrap() {
+        rows.extend((0..batch.num_rows()).map(|row| batch.columns().iter().map(|c| array_value_to_string(c, row).unwrap()).collect()));
+    }
+    rows.sort();
+    rows
+}
+
+fn rows(most: usize) -> impl Strategy<Value = Vec<Row>> {
+    let value = || prop::option::weighted(0.9, 0..40);
+    prop::collection::vec((value(), value()), 0..most)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 24, rng_seed: proptest::test_runner::RngSeed::Fixed(22), ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_kind_gives_the_rows_of_the_loop(left in rows(4 * FEW_ROWS_MAX), right in rows(200)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        for (condition, kind) in conditions().iter().flat_map(|condition| KINDS.map(|kind| (condition, kind))) {
+            let join = || nested(&left, &right, condition.clone(), kind);
+            let searching = of(&join()).expect("the condition tells where to look");
+            prop_assert_eq!(runtime.block_on(rows_of(searching)), runtime.block_on(rows_of(join())), "{} ON {}", kind, condition);
+        }
+    }
+}
+
+#[test]
+fn a_condition_that_leaves_most_pairs_stays_a_loop() {
+    let one_sided = col("a").lt(col("x"));
+    for condition in [one_sided.clone(), one_sided.or(col("b").eq(col("y"))), (col("a") + col("x")).eq(col("y"))] {
+        assert!(of(&nested(&[], &[], condition.clone(), JoinType::Inner)).is_none(), "{condition}");
+    }
+}
