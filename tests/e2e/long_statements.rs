@@ -1,8 +1,8 @@
-//! Statements with long lists, and a catalog with many tables: they take time in proportion to their length.
+//! Statements with long lists, joins without a key, and a catalog with many tables: they take time in proportion to their length.
 
 use std::fmt::Write;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quire_tests::Quire;
 use tokio_postgres::error::SqlState;
 
@@ -135,5 +135,33 @@ async fn catalogs_of_many_tables_are_read_at_once() -> Result<()> {
         let found = client.query(sql, &[]).await?.len();
         ensure!(found == rows, "{found} rows, not {rows}: {sql}");
     }
+    quire.stop().await
+}
+
+/// Each would try some ten billion pairs, or plan a run for each row.
+#[tokio::test]
+async fn ranges_arrays_and_alternatives_are_looked_up() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client
+        .batch_execute("CREATE TABLE t AS SELECT i AS id, i + 1 AS next, ARRAY[i, i + 1] AS ids FROM generate_series(1, 200000) AS s(i)")
+        .await?;
+    client.batch_execute(PATIENCE).await?;
+    for (sql, expected) in [
+        ("SELECT count(*) FROM t a JOIN t b ON b.id BETWEEN a.id AND a.next", 399_999),
+        ("SELECT count(*) FROM t a LEFT JOIN t b ON b.id::numeric(9) > a.id AND b.id::numeric(9) <= a.next", 200_000),
+        ("SELECT count(*) FROM t a JOIN t b ON b.id >= a.id::text::int AND b.id <= a.next::text::int", 399_999),
+        ("SELECT count(*) FROM t a JOIN t b ON b.id = a.id::text::int OR b.id = a.next::text::int", 399_999),
+        ("SELECT count(*) FROM t a JOIN t b ON b.id = ANY (a.ids)", 399_999),
+        ("SELECT count(*) FROM t a WHERE EXISTS (SELECT FROM t b WHERE b.id = a.next OR b.next = a.id + 5)", 199_999),
+        ("SELECT count(*) FROM t WHERE (id, next) NOT IN (SELECT next, next + 1 FROM t)", 1),
+        ("SELECT count(*) FROM t WHERE id = ANY (ARRAY(SELECT next FROM t))", 199_999),
+        ("SELECT sum((SELECT count(*) FROM t b WHERE b.id = a.next AND b.next > a.id))::bigint FROM t a WHERE id <= 60000", 60_000),
+        ("SELECT sum((SELECT count(*) FROM t b WHERE b.id BETWEEN a.id AND a.next))::bigint FROM t a WHERE id <= 60000", 120_000),
+    ] {
+        let found: i64 = client.query_one(sql, &[]).await.context(sql)?.get(0);
+        ensure!(found == expected, "{sql}: {found}");
+    }
+    client.batch_execute("DO $$ DECLARE a int[]; BEGIN FOR i IN 1..10000 LOOP a[i] := i; END LOOP; ASSERT a[9999] = 9999; END $$").await?;
     quire.stop().await
 }

@@ -34,7 +34,8 @@ pub fn refuses_values(function: &str) -> bool {
     BY_LAST.split(' ').chain(BY_ANY.split(' ')).any(|name| name == function)
 }
 
-fn may_fail(expr: &Expr) -> bool {
+/// Whether an expression has a division, a cast or a function that refuses some values.
+pub fn may_fail(expr: &Expr) -> bool {
     let is_open = |operand: &Expr| !matches!(operand, Expr::Literal(..));
     let fails = |expr: &Expr| match expr {
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => is_open(right),

@@ -3,6 +3,7 @@
 pub(crate) mod aggregates_in_order;
 pub(crate) mod catalog_provider;
 pub(crate) mod changed_views;
+mod chosen_subqueries;
 pub(crate) mod citext;
 pub(crate) mod column_origins;
 pub(crate) mod column_pruning;
@@ -23,6 +24,7 @@ pub(crate) mod equal_floats;
 mod exact_operands;
 pub(crate) mod exists_as_value;
 mod fenced_subqueries;
+mod found_by_runs;
 pub(crate) mod function_bodies;
 pub(crate) mod function_service;
 pub(crate) mod functional_dependencies;

@@ -152,7 +152,7 @@ fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSc
 }
 
 /// Whether a subquery depends on the row around it, and on nothing further out.
-fn is_correlated(subquery: &Subquery, schema: &DFSchema) -> bool {
+pub(super) fn is_correlated(subquery: &Subquery, schema: &DFSchema) -> bool {
     let is_around = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if schema.has_column(column));
     !subquery.outer_ref_columns.is_empty() && subquery.outer_ref_columns.iter().all(is_around)
 }

@@ -34,8 +34,8 @@ use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewritten, subquery_of, with_plan};
 use crate::planner::subquery_call::{CALL, Kind, UNWANTED, WANTED, call};
 use crate::planner::{
-    compared_constants, constant_types, infinite_parts, interval_keys, joins_by_row, nested_calls, not_decorrelated, refused_subqueries,
-    row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values, window_distances, window_keys,
+    chosen_subqueries, compared_constants, constant_types, infinite_parts, interval_keys, joins_by_row, nested_calls, not_decorrelated,
+    refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values, window_distances, window_keys,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -87,6 +87,7 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
     // Few queries have one within another at all.
     let is_deep = has_subquery(&plan, &|subquery| has_subquery(&subquery.subquery, &|_| true));
     let plan = if is_deep { where_needed(plan, state, &|subquery| is_read_past(&subquery.subquery))? } else { Transformed::no(plan) };
+    let plan = plan.transform_data(|plan| chosen_subqueries::apply(plan, state))?;
     let plan = plan.transform_data(|plan| not_decorrelated::apply(plan, state))?;
     let plan = if plan.transformed { analyzed(plan.data)? } else { plan.data };
     volatile_values::apply(nested_calls::apply(plan)?)

@@ -11,11 +11,11 @@ use datafusion::common::{Column, JoinType, Result};
 use datafusion::functions::expr_fn::coalesce;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Union, Values};
-use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, Operator, SortExpr, lit};
+use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
 use quire_walk::Walk;
 
 use crate::planner::aggregates_in_order::sorted;
+use crate::planner::found_by_runs::{finds_few, folds};
 use crate::planner::per_row_subqueries::outer_references;
 
 /// The column that tells runs apart.
@@ -36,15 +36,18 @@ pub(super) struct AtOnce<'a> {
     runs: LogicalPlan,
     outer: &'a [Column],
     added: usize,
+    /// Whether all that is asked of a run's rows is aggregates.
+    folds: bool,
 }
 
 impl<'a> AtOnce<'a> {
     pub(super) fn new(runs: LogicalPlan, outer: &'a [Column]) -> AtOnce<'a> {
-        AtOnce { runs, outer, added: ADDED_FIRST }
+        AtOnce { runs, outer, added: ADDED_FIRST, folds: false }
     }
 
     /// The rows of all runs, by their numbers, which are the last column. `None` if the plan has a step that is not done so.
     pub(super) fn rows(mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+        self.folds = folds(plan);
         let Some(rows) = self.step(plan)? else { return Ok(None) };
         let (rows, order) = self.in_order(rows)?;
         let rows = LogicalPlanBuilder::from(rows).sort(by_run(order))?;
@@ -66,7 +69,7 @@ impl<'a> AtOnce<'a> {
             LogicalPlan::Values(values) => return self.listed(values).map(Some),
             LogicalPlan::Union(union) => return self.one_after_another(union),
             LogicalPlan::Join(join) => return self.joined(join),
-            LogicalPlan::Filter(filter) if self.looks_up(&filter.predicate) && !is_correlated(&filter.input)? => {
+            LogicalPlan::Filter(filter) if !is_correlated(&filter.input)? && finds_few(filter, self.outer, self.folds) => {
                 let pairs = LogicalPlanBuilder::from(self.runs.clone()).cross_join(filter.input.as_ref().clone())?;
                 return pairs.filter(self.of_run(&filter.predicate)?)?.build().map(Some);
             }
@@ -224,23 +227,6 @@ impl<'a> AtOnce<'a> {
         let (Some(condition), []) = (&join.filter, join.on.as_slice()) else { return Ok(None) };
         let Some(rows) = self.step(own)? else { return Ok(None) };
         LogicalPlanBuilder::from(rows).join_on(other.as_ref().clone(), join.join_type, [self.of_run(condition)?])?.build().map(Some)
-    }
-
-    /// Whether a condition has a value for each column from around to be equal to. Then no row is one of two runs.
-    fn looks_up(&self, condition: &Expr) -> bool {
-        let is_key = |given: &Expr, own: &Expr, column: &Column| {
-            let given = if let Expr::Cast(cast) = given { &cast.expr } else { given };
-            matches!(given, Expr::OuterReferenceColumn(_, outer) if outer == column) && own.any_column_refs() && !own.contains_outer()
-        };
-        let conditions = split_conjunction(condition);
-        self.outer.iter().all(|column| {
-            conditions.iter().any(|condition| match condition {
-                Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
-                    is_key(left, right, column) || is_key(right, left, column)
-                }
-                _ => false,
-            })
-        })
     }
 }
 
