@@ -159,6 +159,19 @@ fn stored_column(plan: &LogicalPlan, column: usize) -> Option<(&Arc<TableDef>, u
     }
 }
 
+/// What a column was called before the planner numbered it for having the name of another: `id:1` in a subquery, `id_1` in a union.
+pub(crate) fn unnumbered_name(plan: &LogicalPlan, column: usize) -> &str {
+    let name = plan.schema().field(column).name();
+    let below = match plan {
+        LogicalPlan::Union(union) => union.inputs.first().map(|first| (first.as_ref(), column)),
+        _ => passed_on(plan, column).filter(|(input, at)| {
+            let number = name.strip_prefix(input.schema().field(*at).name().as_str());
+            number.is_some_and(|number| number.is_empty() || number.strip_prefix(':').is_some_and(|number| number.parse::<u32>().is_ok()))
+        }),
+    };
+    below.map_or(name, |(input, at)| unnumbered_name(input, at))
+}
+
 /// The input whose column a node gives as it is, and the column's place there.
 fn passed_on(plan: &LogicalPlan, column: usize) -> Option<(&LogicalPlan, usize)> {
     match plan {

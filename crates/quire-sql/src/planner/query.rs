@@ -1,5 +1,6 @@
 //! Running a query: plan, execute, convert to the types that go over the wire.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,14 +124,25 @@ async fn prepared_shown(
     names: &[Option<String>],
 ) -> Result<Query, SqlError> {
     let plan = logical_plan(state, session, statement).await?;
+    let numbered = numbered_columns(&plan);
     let plan = crate::planner::per_row_subqueries::analyzed(state, plan, session).and_then(display_scale::apply);
     let mut query = with_columns(plan.map_err(datafusion_error)?, &with_type_names(state, names))?;
     for (at, column) in Arc::make_mut(&mut query.columns).iter_mut().enumerate() {
         if let Some(reg) = column_origins::named_objects(&query.plan, at) {
             column.ty = WireType::Scalar(SqlType::Reg(reg));
         }
+        if let Some(name) = numbered.get(&column.name) {
+            column.name.clone_from(name);
+        }
     }
     Ok(query)
+}
+
+/// Of the names that the planner has made up for a plan's columns, which to show.
+fn numbered_columns(plan: &LogicalPlan) -> HashMap<String, String> {
+    let fields = plan.schema().fields().iter().enumerate().filter(|(_, field)| field.name().ends_with(|c: char| c.is_ascii_digit()));
+    let names = fields.map(|(at, field)| (field.name(), column_origins::unnumbered_name(plan, at))).filter(|(own, first)| own != first);
+    names.map(|(own, first)| (own.clone(), shown(first).to_string())).collect()
 }
 
 /// The definitions that a statement sees.
@@ -176,6 +188,7 @@ fn with_columns(plan: LogicalPlan, names: &[Option<String>]) -> Result<Query, Sq
 /// Plans a statement with prepared expressions, and refuses what would bypass the session (DDL and DML that the planner would run itself).
 async fn logical_plan(state: &mut SessionState, session: &State, statement: Statement) -> Result<LogicalPlan, SqlError> {
     let plan = Box::pin(as_written(state, statement)).await?;
+    let plan = crate::planner::row_in_lists::over_tables(plan).map_err(datafusion_error)?;
     let plan = crate::planner::domain_checks::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::enum_order::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::unnested_arrays::apply(plan).map_err(datafusion_error)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::logical_plan::{Projection, RecursiveQuery};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, cast, lit};
@@ -63,6 +63,11 @@ fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchem
         Expr::Cast(Cast { expr, .. }) => (*expr, true),
         item => (item, false),
     };
+    // Of a literal nothing else says that it is a document, say.
+    let noted = SqlType::of_field(query.static_term.schema().field(column)).filter(|ty| ty.is_noted_in_arrays());
+    if let (Expr::Literal(ScalarValue::Utf8(_) | ScalarValue::Null, _), Some(ty)) = (&item, noted) {
+        return Ok(Some(cast_udf().call(vec![item, lit(ty.name())])));
+    }
     let (value, is_marked) = match item {
         Expr::ScalarFunction(ScalarFunction { func, mut args }) if func.name() == NEXT_TERM => (args.swap_remove(0), true),
         item if is_cast && with_all_digits(wanted).is_some() => (item, false),

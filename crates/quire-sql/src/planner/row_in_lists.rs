@@ -30,12 +30,26 @@ const COLUMNS_MAX: usize = 64;
 
 /// The plan, whose types are resolved, with such lists looked up.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    in_filters(plan, &|_| Ok(true))
+}
+
+/// Likewise a plan as it was written, before all else walks through the lists. Only columns of tables are sure of their types by then.
+pub(crate) fn over_tables(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let computes = |node: &LogicalPlan| match node {
+        LogicalPlan::TableScan(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Join(_) | LogicalPlan::Filter(_) => false,
+        LogicalPlan::Projection(projection) => !projection.expr.iter().all(|expr| matches!(expr, Expr::Column(_))),
+        _ => true,
+    };
+    in_filters(plan, &|filter| Ok(!filter.exists(|node| Ok(computes(node)))?))
+}
+
+fn in_filters(plan: LogicalPlan, has_types: &dyn Fn(&LogicalPlan) -> Result<bool>) -> Result<LogicalPlan> {
     let has_list = |expr: &Expr| has_rows(expr, &mut 0);
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Filter(_)) && has_expression(node, has_list)?))? {
         return Ok(plan);
     }
     let changed = plan.transform_up_throughout(|node| match node {
-        LogicalPlan::Filter(_) => {
+        LogicalPlan::Filter(_) if has_types(&node)? => {
             let schema = merge_schema(&node.inputs());
             node.map_own_expressions(|expr| expr.transform_down(|expr| looked_up(expr, &schema)))
         }
@@ -90,12 +104,14 @@ impl Listed {
     fn of(expr: &Expr, schema: &DFSchema) -> Option<Listed> {
         let mut listed = Listed { columns: vec![], rows: vec![] };
         listed.add(expr)?;
-        let is_plain = |column: &Expr| column.to_field(schema).is_ok_and(|(_, field)| SqlType::of_field(&field).is_some_and(is_by_bytes));
-        let has_type = |(column, value): (&Expr, &ScalarValue)| column.get_type(schema).is_ok_and(|ty| ty == value.data_type());
-        let is_one = listed.columns.len() <= COLUMNS_MAX
-            && listed.columns.iter().all(is_plain)
-            && listed.rows.iter().all(|row| listed.columns.iter().zip(row).all(has_type));
-        is_one.then_some(listed)
+        for (at, column) in listed.columns.iter().enumerate() {
+            let (_, field) = column.to_field(schema).ok()?;
+            SqlType::of_field(&field).filter(|ty| is_by_bytes(*ty))?;
+            for row in &mut listed.rows {
+                row[at] = same_value(&row[at], field.data_type())?;
+            }
+        }
+        (listed.columns.len() <= COLUMNS_MAX).then_some(listed)
     }
 
     /// Adds what is on both sides of OR.
@@ -158,9 +174,19 @@ fn equalities<'a>(expr: &'a Expr, equal: &mut Vec<(&'a Expr, ScalarValue)>) -> O
 fn constant(expr: &Expr) -> Option<ScalarValue> {
     match expr {
         Expr::Literal(value, _) => Some(value.clone()),
-        Expr::Cast(Cast { expr, field }) => constant(expr)?.cast_to(field.data_type()).ok(),
+        Expr::Cast(Cast { expr, field }) => same_value(&constant(expr)?, field.data_type()),
         _ => None,
     }
+}
+
+/// A value in a type that only keeps it otherwise. What a cast computes, a moment of a date, say, is not Arrow's to tell.
+fn same_value(value: &ScalarValue, to: &DataType) -> Option<ScalarValue> {
+    let from = value.data_type();
+    if from == *to {
+        return Some(value.clone());
+    }
+    let is_alike = from.is_null() || from.is_integer() && to.is_integer() || from.is_string() && to.is_string();
+    is_alike.then(|| value.cast_to(to).ok()).flatten()
 }
 
 /// Whether a row is one of some constant ones.
