@@ -40,6 +40,15 @@ pub(crate) const ANY: Forms = &[
     "least({any}, {any}, {any})",
 ];
 
+/// Conditions of joins by which rows are looked for in an order: of a column of one side, and two of the other.
+pub(crate) const SEARCHING: Forms = &[
+    "({any} BETWEEN {any} AND {any})",
+    "({any} > least({any}, {any}) AND {0} <= greatest({1}, {2}))",
+    "({any} IN ({any}, {any}))",
+    "({any} = ANY (array_append(ARRAY[{any}], {any})))",
+    "({any} IS NOT DISTINCT FROM {any} OR {0} = {any})",
+];
+
 /// Those that give a value of the type.
 pub(crate) fn of(ty: Type) -> Forms {
     match ty {
@@ -233,6 +242,7 @@ const BOOL: Forms = &[
     "(({any}, {other}) IN (({any}, {other}), ({any}, {other})))",
     "starts_with({text}, {text})",
     "({any} = ANY (ARRAY[{any}, {any}]))",
+    "({int} IN (-9, -7, -3, -1, 2, 4, 6, 8, 11, 13, 17, 19, 23, 29, 31, 37, 41, 43, 47, 53, 59, {few}))",
 ];
 
 /// Sub-queries that say yes or no; the query has a column for each argument.
@@ -244,6 +254,7 @@ pub(crate) const ASKING: Forms = &[
     "({any} IN ({query}))",
     "({any} NOT IN ({query}))",
     "({any} = ANY ({query}))",
+    "({any} = ANY (ARRAY({query})))",
     "({any} <> ALL ({query}))",
     "({any} < ANY ({query}))",
     "({any} >= ALL ({query}))",

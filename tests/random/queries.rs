@@ -189,7 +189,7 @@ impl Maker<'_> {
         conditions
     }
 
-    /// A column of this query equals one of a query around it.
+    /// A column of this query is compared with one of a query around it.
     fn correlation(&mut self) -> Option<Expr> {
         let own = self.levels.pop().expect("a query is being made");
         let outer = self.some_column();
@@ -197,7 +197,9 @@ impl Maker<'_> {
         let outer = outer.filter(|outer| matches!(outer, Expr::Column { .. }))?;
         let inner = self.levels.last()?.sources.iter().flat_map(columns);
         let inner: Vec<Expr> = inner.filter(|inner| inner.ty() == outer.ty()).collect();
-        let form = *self.random.pick(&["({any} = {any})", "({any} = {any})", "({any} = {any})", "({any} < {any})", "({any} <> {any})"]);
+        let others =
+            ["({any} < {any})", "({any} <> {any})", "({any} >= {any} AND {0} <= {1})", "({any} = ANY (array_append(ARRAY[{any}], {1})))"];
+        let form = if self.random.chance(55) { "({any} = {any})" } else { *self.random.pick(&others) };
         (!inner.is_empty()).then(|| Expr::call(form, Type::Bool, vec![self.random.pick(&inner).clone(), outer]))
     }
 

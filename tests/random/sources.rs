@@ -1,6 +1,7 @@
 //! Random FROM clauses: tables, sub-queries and what joins them.
 
 use crate::expressions::{Level, Maker, Source, columns};
+use crate::forms;
 use crate::queries::ROWS_MAX;
 use crate::tree::{Body, Expr, From, On, Query, Type};
 
@@ -128,8 +129,9 @@ impl Maker<'_> {
         }
         // Only what is joined here can be named here.
         let before: Vec<Source> = self.own().sources.drain(..first).collect();
-        let mut conditions = self.equality(middle - first).into_iter().collect::<Vec<_>>();
         let full = kind == "FULL JOIN";
+        let meets = if !full && self.random.chance(15) { self.search(middle - first) } else { self.equality(middle - first) };
+        let mut conditions = meets.into_iter().collect::<Vec<_>>();
         let kind = if full && conditions.is_empty() { "LEFT JOIN" } else { kind };
         if !full && (conditions.is_empty() || self.random.chance(20)) {
             conditions.push(self.expr(Type::Bool, 1));
@@ -153,6 +155,18 @@ impl Maker<'_> {
             names.push(name.clone());
         }
         Some(names)
+    }
+
+    /// A column of one side is between two of the other, or is one of them.
+    fn search(&mut self, middle: usize) -> Option<Expr> {
+        let is_turned = self.random.chance(50);
+        let (left, right) = self.own().sources.split_at(middle);
+        let [keys, bounds] =
+            if is_turned { [right, left] } else { [left, right] }.map(|side| side.iter().flat_map(columns).collect::<Vec<_>>());
+        let key = (!keys.is_empty()).then(|| self.random.pick(&keys).clone())?;
+        let bounds: Vec<Expr> = bounds.into_iter().filter(|bound| bound.ty() == key.ty()).collect();
+        let bounds = (!bounds.is_empty()).then(|| [self.random.pick(&bounds).clone(), self.random.pick(&bounds).clone()])?;
+        Some(Expr::call(*self.random.pick(forms::SEARCHING), Type::Bool, std::iter::once(key).chain(bounds).collect()))
     }
 
     /// A column of the left side equals one of the right side.
