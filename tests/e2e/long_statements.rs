@@ -155,6 +155,8 @@ async fn ranges_arrays_and_alternatives_are_looked_up() -> Result<()> {
         ("SELECT count(*) FROM t a JOIN t b ON b.id = ANY (a.ids)", 399_999),
         ("SELECT count(*) FROM t a WHERE EXISTS (SELECT FROM t b WHERE b.id = a.next OR b.next = a.id + 5)", 199_999),
         ("SELECT count(*) FROM t WHERE (id, next) NOT IN (SELECT next, next + 1 FROM t)", 1),
+        ("SELECT count(*) FROM t WHERE id NOT IN (SELECT next FROM t) OR id = 7", 2),
+        ("WITH x AS (SELECT array_agg(next) AS ids FROM t) SELECT count(*) FROM t, x WHERE id = ANY (x.ids)", 199_999),
         ("SELECT count(*) FROM t WHERE id = ANY (ARRAY(SELECT next FROM t))", 199_999),
         ("SELECT sum((SELECT count(*) FROM t b WHERE b.id = a.next AND b.next > a.id))::bigint FROM t a WHERE id <= 60000", 60_000),
         ("SELECT sum((SELECT count(*) FROM t b WHERE b.id BETWEEN a.id AND a.next))::bigint FROM t a WHERE id <= 60000", 120_000),

@@ -166,7 +166,8 @@ impl Maker<'_> {
         let key = (!keys.is_empty()).then(|| self.random.pick(&keys).clone())?;
         let bounds: Vec<Expr> = bounds.into_iter().filter(|bound| bound.ty() == key.ty()).collect();
         let bounds = (!bounds.is_empty()).then(|| [self.random.pick(&bounds).clone(), self.random.pick(&bounds).clone()])?;
-        Some(Expr::call(*self.random.pick(forms::SEARCHING), Type::Bool, std::iter::once(key).chain(bounds).collect()))
+        let form = *self.random.pick(forms::SEARCHING);
+        Some(Expr::call(form, Type::Bool, std::iter::once(key).chain(bounds).collect()))
     }
 
     /// A column of the left side equals one of the right side.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use regex::Regex;
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::column_builders::{Row, bools, int4s, wanted};
 use super::native::{Call, plain, sql_error};
@@ -23,6 +23,12 @@ use Kind::{Int4, Text};
 
 mod backtracking;
 mod expression;
+
+/// Patterns that a process keeps, as many as a session of PostgreSQL; most take some ten kilobytes. Long ones are not kept.
+const RECENT_MAX: usize = 32;
+const RECENT_BYTES_MAX: usize = 1 << 10;
+/// A call of more rows compiles its own, for which it need not take turns with others.
+const FEW_ROWS: usize = 64;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     vec![
@@ -154,6 +160,24 @@ fn compile(pattern: &str, options: &Options) -> std::result::Result<Expression, 
     Expression::new(&text, Reading { insensitive, dot_matches_line_end: !dot_stops, lines, expanded })
 }
 
+/// The same, kept for the next call: a function or a trigger makes one for each row.
+fn recent(pattern: &str, flags: &str, options: &Options) -> std::result::Result<Expression, SqlError> {
+    static RECENT: LazyLock<Mutex<HashMap<(String, String), Expression>>> = LazyLock::new(Mutex::default);
+    let key = (pattern.to_string(), flags.to_string());
+    if let Some(known) = RECENT.lock().get(&key) {
+        return Ok(known.clone());
+    }
+    let compiled = compile(pattern, options)?;
+    if pattern.len() + flags.len() <= RECENT_BYTES_MAX {
+        let mut recent = RECENT.lock();
+        if recent.len() >= RECENT_MAX {
+            recent.clear();
+        }
+        recent.insert(key, compiled.clone());
+    }
+    Ok(compiled)
+}
+
 /// The patterns of `text ~ ANY (…)`, compiled once for the rows of a call.
 #[derive(Default)]
 pub(super) struct Compiled(HashMap<(String, bool), Expression>);
@@ -243,7 +267,7 @@ impl<'a> Patterns<'a> {
             let error = SqlError::new("22023", format!("{}() does not support the \"global\" option", self.name));
             return Err(if self.name == "regexp_match" { error.with_hint("Use the regexp_matches function instead.") } else { error });
         }
-        let regex = compile(pattern, &options)?;
+        let regex = if self.call.rows <= FEW_ROWS { recent(pattern, flags, &options)? } else { compile(pattern, &options)? };
         *last = Some((pattern.to_string(), flags.to_string(), regex.clone(), options.global));
         Ok((regex, options.global))
     }

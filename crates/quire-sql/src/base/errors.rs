@@ -115,6 +115,10 @@ pub(crate) fn syntax_error(error: &ParserError) -> SqlError {
         ParserError::TokenizerError(text) | ParserError::ParserError(text) => text.clone(),
         ParserError::RecursionLimitExceeded => return crate::base::errors::too_deep(),
     };
+    // The parser may have tried another reading since it was told.
+    if quire_kit::cancel::check().is_err() {
+        return SqlError::cancelled();
+    }
     let found = text.split("found: ").nth(1).map(|f| f.split(" at Line").next().unwrap_or(f).trim().to_string());
     let message = match found.as_deref() {
         Some("EOF" | "") => return SqlError::syntax(AT_END),

@@ -99,7 +99,7 @@ impl SearchingJoinExec {
                 batches.push(batch);
             }
             let rows = concat_batches(&left.schema(), &batches)?;
-            if rows.num_rows() > FEW_ROWS_MAX {
+            if rows.num_rows() > FEW_ROWS_MAX || join.search.is_among {
                 return Kept::new(rows, &join, right.output_partitioning().partition_count(), memory).map(Arc::new).map(Left::Many);
             }
             let sides = vec![MemorySourceConfig::try_new_exec(&[batches], left.schema(), None)?, right];

@@ -26,6 +26,14 @@ use crate::syntax::user_calls::called;
 const DEPTH_MAX: usize = 8;
 /// Expressions that a statement may gain.
 const ADDED_MAX: usize = 10_000;
+/// Functions that a body may call, plain ones of PostgreSQL's: those that give NULL for NULL, and others.
+const STRICT: &str = "abs acos age array_length ascii asin atan atan2 btrim cardinality cbrt ceil ceiling char_length chr cos current_date \
+    current_timestamp date_bin date_part date_trunc decode degrees div encode exp floor initcap jsonb_array_length jsonb_set jsonb_typeof left \
+    length ln log lower lpad ltrim make_date md5 mod now octet_length pi power radians regexp_match regexp_replace regexp_split_to_array \
+    repeat replace reverse right round rpad rtrim sha256 sign sin split_part sqrt starts_with strpos substr substring tan timezone to_char \
+    to_date to_number to_timestamp translate trim trunc upper width_bucket";
+const LENIENT: &str = "array_append array_cat array_position array_remove array_to_string coalesce concat concat_ws format greatest \
+    json_build_array json_build_object jsonb_build_array jsonb_build_object least nullif string_to_array";
 
 /// Puts the functions' expressions in the places of their calls, where they mean the same.
 pub(crate) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>, may_call: &dyn Fn(FunctionId) -> bool) {
@@ -161,7 +169,11 @@ impl Calls<'_> {
             // Aggregates, and what gives rows, are about more than the expression.
             Expr::Function(Function { name, over, .. }) => {
                 let name = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
-                if over.is_some() || !is_scalar(&name) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                if over.is_some() || !is_among(STRICT, &name) && !is_among(LENIENT, &name) {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             }
             _ => ControlFlow::Continue(()),
         };
@@ -179,49 +191,15 @@ impl Calls<'_> {
     }
 }
 
-/// Functions that a body may call: plain ones of PostgreSQL's.
-fn is_scalar(name: &str) -> bool {
-    const PLAIN: [&str; 30] = [
-        "abs",
-        "ceil",
-        "ceiling",
-        "floor",
-        "round",
-        "trunc",
-        "mod",
-        "power",
-        "sqrt",
-        "sign",
-        "length",
-        "lower",
-        "upper",
-        "btrim",
-        "ltrim",
-        "rtrim",
-        "trim",
-        "substr",
-        "substring",
-        "replace",
-        "concat",
-        "concat_ws",
-        "left",
-        "right",
-        "lpad",
-        "rpad",
-        "coalesce",
-        "nullif",
-        "greatest",
-        "least",
-    ];
-    PLAIN.contains(&name)
+fn is_among(names: &str, name: &str) -> bool {
+    names.split(' ').any(|own| own == name)
 }
 
 /// Whether an expression is NULL whenever something in it is.
 fn is_strict(expr: &Expr) -> bool {
-    const LENIENT: [&str; 6] = ["concat", "concat_ws", "coalesce", "nullif", "greatest", "least"];
     let is_lenient = |expr: &Expr| match expr {
         Expr::BinaryOp { op, .. } => matches!(op, BinaryOperator::And | BinaryOperator::Or),
-        Expr::Function(call) => call.name.0.last().and_then(|part| part.as_ident()).is_none_or(|name| LENIENT.contains(&&*fold(name))),
+        Expr::Function(call) => call.name.0.last().and_then(|part| part.as_ident()).is_none_or(|name| is_among(LENIENT, &fold(name))),
         Expr::UnaryOp { .. } | Expr::Cast { .. } | Expr::Nested(_) | Expr::Value(_) => false,
         _ => true,
     };

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use arrow::array::AsArray;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
 use quire_types::SqlType;
 use quire_walk::visit_expressions;
 
@@ -32,13 +32,37 @@ const OF_THE_SESSION: [&str; 12] = [
     "current_database",
 ];
 
+/// Functions that depend on no more than the time, what plans depend on, and the definitions of types; or for which it makes no difference how
+/// often they are called.
+const OF_SETTINGS_AND_TIME: &str = "age array_to_json array_to_string clock_timestamp concat concat_ws current_date current_time \
+    current_timestamp date_part date_trunc format gen_random_uuid json_build_array json_build_object jsonb_build_array jsonb_build_object \
+    localtime localtimestamp now quote_literal quote_nullable statement_timestamp to_char to_date to_json to_jsonb to_number to_timestamp \
+    transaction_timestamp";
+
+/// Whether an expression is immutable but for these functions, casts and operators.
+pub(crate) fn is_of_settings_and_time(expr: &Expr, type_of: &dyn Fn(&Expr) -> Option<SqlType>) -> bool {
+    let is_one = |expr: &Expr| match expr {
+        Expr::Function(function) => OF_SETTINGS_AND_TIME.split(' ').any(|name| name == name_of(function)),
+        _ => true,
+    };
+    is_immutable_but(expr, type_of, &is_one)
+}
+
+fn name_of(function: &Function) -> String {
+    function.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default()
+}
+
 /// Whether an expression is immutable; `type_of` tells the types of its parts, where they are known.
 pub(crate) fn is_immutable(expr: &Expr, type_of: &dyn Fn(&Expr) -> Option<SqlType>) -> bool {
+    is_immutable_but(expr, type_of, &|_| false)
+}
+
+fn is_immutable_but(expr: &Expr, type_of: &dyn Fn(&Expr) -> Option<SqlType>, may_change: &dyn Fn(&Expr) -> bool) -> bool {
     let typed = |expr: &Expr| if is_text(expr) { None } else { type_of(expr) };
     let found = visit_expressions(expr, |expr| {
         let changes = match expr {
             Expr::Function(function) => {
-                let name = function.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
+                let name = name_of(function);
                 let given = match &function.args {
                     FunctionArguments::List(list) => list.args.iter().map(argument).collect(),
                     _ => vec![],
@@ -54,7 +78,7 @@ pub(crate) fn is_immutable(expr: &Expr, type_of: &dyn Fn(&Expr) -> Option<SqlTyp
             Expr::BinaryOp { left, op, right } => !operator_is_immutable(op, typed(left), typed(right)),
             _ => false,
         };
-        if changes { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if changes && !may_change(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
     found.is_continue()
 }

@@ -75,6 +75,7 @@ pub(crate) mod statement_context;
 pub(crate) mod statement_stats;
 pub(crate) mod subqueries_below;
 mod subquery_call;
+mod subquery_values;
 pub(crate) mod system_columns;
 mod text_search_operators;
 pub(crate) mod ties;

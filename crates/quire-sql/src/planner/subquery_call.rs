@@ -8,7 +8,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ListArray, StructArray, make_comparator, new_empty_array};
+use arrow::array::{Array, ListArray, StructArray, make_comparator, new_empty_array};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{SortOptions, cast, concat};
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -29,7 +29,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quire_functions::functions::{as_compared, home_of, sql_error};
+use quire_functions::functions::sql_error;
 use quire_kit::cancel;
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
@@ -40,8 +40,8 @@ use crate::execution::task_context::task_context;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::per_row_subqueries::{State, analyzed, apply, holds, of_optimized, outer_references, physical_plan, reads_catalog};
 use crate::planner::plan_cache::subquery_runs::{SubqueryRuns, is_small};
-use crate::planner::{joined_subqueries, many_runs, type_coercion, volatile_values};
-use crate::values::cast_to;
+use crate::planner::subquery_values::{SubqueryValues, in_one_type};
+use crate::planner::{joined_subqueries, many_runs, volatile_values};
 
 /// The function that runs a subquery.
 pub(super) const CALL: &str = "quire_apply";
@@ -164,19 +164,6 @@ pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, outer
     Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args))
 }
 
-/// What IN looks for, and what among, as they are compared. A call may be made before types are resolved.
-fn in_one_type([sought, among]: [&ArrayRef; 2], session: &SessionState) -> Result<[ArrayRef; 2]> {
-    let common = type_coercion::compared_as([sought.data_type(), among.data_type()]);
-    let convert = |values: &ArrayRef| match common {
-        Some(ty) => {
-            let field = Field::new("", values.data_type().clone(), true);
-            cast_to(values, &field, ty, &home_of(session.config_options())).map_err(sql_error)
-        }
-        None => Ok(cast(values, sought.data_type())?),
-    };
-    Ok([as_compared(&convert(sought)?)?, as_compared(&convert(among)?)?])
-}
-
 fn without_nulls(values: &[ScalarValue]) -> Vec<ScalarValue> {
     values.iter().filter(|value| !value.is_null()).cloned().collect()
 }
@@ -193,6 +180,8 @@ struct Kept {
     optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
     /// Whether runs could not be made at once.
     is_one_by_one: bool,
+    /// Of an IN that reads no row around it.
+    values: Option<SubqueryValues>,
 }
 
 /// Runs with NULLs in the same places.
@@ -291,6 +280,15 @@ impl Apply {
                 session.config_mut().options_mut().execution.target_partitions = 1;
             }
             let mut kept = self.kept.lock().pop().unwrap_or_default();
+            if let (Kind::In { negated }, [sought], true) = (self.kind, arrays, is_same_each_time && wanted.values().contains(&WANTED)) {
+                let values = match kept.values.take() {
+                    Some(values) => values,
+                    None => SubqueryValues::of(self.operators(&session, &[], &mut kept, true).await?, sought, &session).await?,
+                };
+                let found = values.have(sought, negated, &session)?;
+                self.kept.lock().push(Kept { values: Some(values), ..kept });
+                return Ok(ColumnarValue::Array(Arc::new(found)));
+            }
             let given = |row: usize| arrays.iter().map(|array| ScalarValue::try_from_array(array, row)).collect::<Result<Vec<_>>>();
             let asked = (0..args.number_rows).map(|row| (wanted.value(row) == WANTED).then(|| given(row)).transpose());
             let asked = asked.collect::<Result<Vec<_>>>()?;

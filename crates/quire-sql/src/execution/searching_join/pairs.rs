@@ -21,8 +21,12 @@ use crate::execution::guarded_operators::bytes_of;
 
 /// Of the right side, sorted at a time: that takes some 100 ms, in which nobody looks whether it is still wanted.
 const SORTED_ROWS_MAX: usize = 1 << 20;
+/// Rows that look at a time, however little they find.
+const LOOKS_MAX: u32 = 8192;
 /// For each row and key: a value, twice, and its place.
 const KEY_BYTES: usize = 36;
+/// Of the arrays in one batch of pairs: each pair has a copy of its own.
+const PAIRS_BYTES_MAX: usize = 16 << 20;
 
 /// What is the same for all rows.
 pub(super) struct Join {
@@ -65,6 +69,12 @@ pub(super) fn room_for(rows: &RecordBatch, join: &Join) -> usize {
     2 * rows.columns().iter().map(bytes_of).sum::<usize>() + rows.num_rows() * join.search.keys.len() * KEY_BYTES
 }
 
+/// What the longest arrays of some rows take, at the most that an item does.
+fn array_bytes(rows: &RecordBatch) -> usize {
+    let longest = |column: &ArrayRef| column.as_list_opt::<i32>()?.offsets().lengths().max();
+    rows.columns().iter().filter_map(longest).sum::<usize>() * size_of::<u128>()
+}
+
 fn batch(
     schema: &SchemaRef,
     columns: &[ColumnIndex],
@@ -78,6 +88,7 @@ fn batch(
 /// The left side.
 pub(super) struct Kept {
     rows: RecordBatch,
+    array_bytes: usize,
     /// If it is the one that is sorted.
     sorted: Option<Arc<Sorted>>,
     met: Vec<AtomicBool>,
@@ -91,13 +102,14 @@ impl Kept {
         let too_many = |_| DataFusionError::ResourcesExhausted("a join keeps more rows than it can number".into());
         let met = (0..u32::try_from(rows.num_rows()).map_err(too_many)?).map(|_| AtomicBool::new(false)).collect();
         let sorted = (join.search.sorted == JoinSide::Left).then(|| join.search.sort(&rows));
-        Ok(Kept { rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
+        Ok(Kept { array_bytes: array_bytes(&rows), rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
     }
 }
 
 /// Rows of the right side, and how far they have come.
 struct Part {
     rows: RecordBatch,
+    array_bytes: usize,
     met: Vec<bool>,
     finder: Finder,
     /// Rows that are still to look, of the side that is not sorted.
@@ -110,7 +122,7 @@ impl Part {
     /// The next pairs that may meet: rows that have looked, and rows that were found.
     fn pairs(&mut self, most: usize) -> (Vec<u32>, Vec<u32>) {
         let (mut seeking, mut found) = (vec![], vec![]);
-        let last = self.seeking.start.saturating_add(most as u32);
+        let last = self.seeking.start.saturating_add(LOOKS_MAX);
         while found.len() < most {
             if self.found.is_empty() {
                 let Some(row) = (self.seeking.start < last).then(|| self.seeking.next()).flatten() else { break };
@@ -214,14 +226,14 @@ impl Joining {
             None => (search.sort(&rows), &self.left.rows),
         };
         let (finder, seeking) = (search.finder(sorted, seeking), 0..seeking.num_rows() as u32);
-        Ok(Some(Part { met: vec![false; rows.num_rows()], rows, finder, seeking, found: vec![] }))
+        Ok(Some(Part { met: vec![false; rows.num_rows()], array_bytes: array_bytes(&rows), rows, finder, seeking, found: vec![] }))
     }
 
     /// Asks the condition of the next pairs.
     fn paired(&self, part: &mut Part) -> Result<RecordBatch> {
         let _timer = self.time.timer();
         let Join { filter, schema, columns, search, .. } = self.join.as_ref();
-        let (seeking, found) = part.pairs(self.batch_rows);
+        let (seeking, found) = part.pairs(self.batch_rows.min(PAIRS_BYTES_MAX / (self.left.array_bytes + part.array_bytes + 1)).max(1));
         if found.is_empty() {
             return Ok(RecordBatch::new_empty(schema.clone()));
         }
@@ -232,14 +244,16 @@ impl Joining {
                 _ => Ok(take(part.rows.column(column.index), right, None)?),
             })
         };
-        let (left, right) = (UInt32Array::from(left), UInt32Array::from(right));
-        let truths =
-            filter.expression().evaluate(&of_pairs(filter.schema(), filter.column_indices(), &left, &right)?)?.into_array(left.len())?;
-        let meet = |rows: &UInt32Array| {
-            let rows = rows.values().iter().zip(truths.as_boolean()).filter(|(_, truth)| *truth == Some(true));
-            UInt32Array::from_iter_values(rows.map(|(row, _)| *row))
-        };
-        let (left, right) = (meet(&left), meet(&right));
+        let (mut left, mut right) = (UInt32Array::from(left), UInt32Array::from(right));
+        if !search.is_among || part.finder.has_failed() {
+            let pairs = of_pairs(filter.schema(), filter.column_indices(), &left, &right)?;
+            let truths = filter.expression().evaluate(&pairs)?.into_array(left.len())?;
+            let meet = |rows: &UInt32Array| {
+                let rows = rows.values().iter().zip(truths.as_boolean()).filter(|(_, truth)| *truth == Some(true));
+                UInt32Array::from_iter_values(rows.map(|(row, _)| *row))
+            };
+            (left, right) = (meet(&left), meet(&right));
+        }
         let rows = if self.join.gives_pairs() { of_pairs(schema, columns, &left, &right)? } else { RecordBatch::new_empty(schema.clone()) };
         left.values().iter().for_each(|row| self.left.met[*row as usize].store(true, Ordering::Relaxed));
         right.values().iter().for_each(|row| part.met[*row as usize] = true);

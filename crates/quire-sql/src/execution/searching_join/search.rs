@@ -37,6 +37,8 @@ pub(super) struct Search {
     /// What it is sorted by, for each by itself.
     pub(super) keys: Vec<Expression>,
     wanted: Wanted<Expression>,
+    /// Whether the condition is `key = ANY (array)` and no more. To ask it would copy an array for each of its items.
+    pub(super) is_among: bool,
 }
 
 /// What a row of the other side wants of keys, which go by their numbers.
@@ -59,7 +61,8 @@ impl Search {
         [JoinSide::Left, JoinSide::Right].into_iter().find_map(|sorted| {
             let mut reader = Reader { filter, sides, sorted, keys: vec![] };
             let wanted = reader.all(condition)?;
-            Some(Search { sorted, keys: reader.keys, wanted })
+            let is_among = matches!(wanted, Wanted::Among(..)) && condition.is::<ScalarFunctionExpr>();
+            Some(Search { sorted, keys: reader.keys, wanted, is_among })
         })
     }
 
@@ -340,6 +343,11 @@ pub(super) struct Finder {
 }
 
 impl Finder {
+    /// Whether it finds all rows for each.
+    pub(super) fn has_failed(&self) -> bool {
+        self.wanted.is_none()
+    }
+
     /// Puts the rows into `found` that one may meet, each once.
     pub(super) fn find(&mut self, row: usize, found: &mut Vec<u32>) {
         found.clear();

@@ -1,4 +1,4 @@
-//! Expressions of functions that depend on nothing but their variables: compiled once, and computed without a query around them.
+//! Expressions of functions that depend on nothing but their variables, settings and the time: compiled once, and computed without a query around them.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
 use crate::base::settings::Planning;
-use crate::planner::immutability::is_immutable;
+use crate::planner::immutability::{is_immutable, is_of_settings_and_time};
 use crate::planner::statement_context::StatementContext;
 use crate::planner::wire_type::wire_type;
 use crate::planner::{query, row_expressions};
@@ -33,8 +33,10 @@ pub(crate) struct Compiled {
     types: Vec<SqlType>,
     /// Settings that it depends on.
     planning: Arc<Planning>,
-    /// Where it calls functions of users, which are a part of it then: as they were defined.
+    /// Where it calls functions of users, which are a part of it then, or is not immutable: as things were defined.
     definitions: Option<Arc<Catalog>>,
+    /// Where it is not immutable: when the transaction and the statement began that it is for.
+    began: Option<(i64, i64)>,
     ready: Option<Ready>,
 }
 
@@ -42,6 +44,7 @@ struct Ready {
     schema: Arc<Schema>,
     physical: Arc<dyn PhysicalExpr>,
     column: OutputColumn,
+    is_immutable: bool,
 }
 
 impl Compiled {
@@ -49,9 +52,14 @@ impl Compiled {
     pub(crate) fn is_for(&self, values: &[Value], statement: &StatementContext) -> bool {
         Arc::ptr_eq(&self.planning, &statement.in_force().planning)
             && self.definitions.as_ref().is_none_or(|then| Arc::ptr_eq(then, &statement.cell.catalog()))
+            && self.began.is_none_or(|then| then == began(statement))
             && self.types.len() == values.len()
             && self.types.iter().zip(values).all(|(ty, value)| *ty == value.ty)
     }
+}
+
+fn began(statement: &StatementContext) -> (i64, i64) {
+    (statement.cell.moments.transaction(), statement.cell.moments.statement())
 }
 
 /// The only expression of `SELECT expression`.
@@ -99,13 +107,14 @@ impl StatementContext {
         let called = called_functions(statement, &catalog);
         // Any other reads or changes what the transaction has, and may give something else each time.
         let is_fixed = called.iter().all(|function| function.volatility == FunctionVolatility::Immutable);
-        let definitions = (is_fixed && !called.is_empty()).then(|| catalog.clone());
         let ready = if is_fixed { self.compile(statement, values) } else { Ok(None) };
         let ready = ready.unwrap_or_else(|error| {
             tracing::debug!(%error, "an expression of a function is run as a query");
             None
         });
-        Compiled { types, planning: self.in_force().planning.clone(), definitions, ready }
+        let began = ready.as_ref().is_some_and(|ready| !ready.is_immutable).then(|| began(self));
+        let definitions = (is_fixed && !called.is_empty() || began.is_some()).then(|| catalog.clone());
+        Compiled { types, planning: self.in_force().planning.clone(), definitions, began, ready }
     }
 
     fn compile(&self, statement: &Statement, values: &[Value]) -> Result<Option<Ready>, SqlError> {
@@ -118,12 +127,12 @@ impl StatementContext {
                 Expr::Function(function) if function.over.is_some() || function.filter.is_some() => ControlFlow::Break(()),
                 _ => ControlFlow::Continue(()),
             });
-            let is_cast = matches!(expr, Expr::Cast { expr, .. } if parameter_number(expr).is_some());
-            found.is_continue() && (is_cast || is_immutable(expr, &type_of))
+            found.is_continue() && is_of_settings_and_time(expr, &type_of)
         };
-        if !only_expression(statement).is_some_and(is_plain) || values.iter().any(|value| matches!(value.ty, SqlType::Composite(_))) {
-            return Ok(None);
-        }
+        let has_row = values.iter().any(|value| matches!(value.ty, SqlType::Composite(_)));
+        let Some(written) = only_expression(statement).filter(|expr| !has_row && is_plain(expr)) else { return Ok(None) };
+        let is_cast = matches!(written, Expr::Cast { expr, .. } if parameter_number(expr).is_some());
+        let is_immutable = is_cast || is_immutable(written, &type_of);
         let mut statement = statement.clone();
         replace(&mut statement, |number| Expr::Identifier(Ident::with_quote('"', column(number))));
         let resolved = self.resolve(statement)?;
@@ -140,12 +149,12 @@ impl StatementContext {
         let field = physical.return_field(&schema).map_err(datafusion_error)?;
         let column = OutputColumn { name: "?column?".into(), ty: wire_type(&field), table_oid: 0, column_number: 0, digits: None };
         let is_row = matches!(column.ty.stored(), SqlType::Composite(_));
-        Ok((!is_row).then_some(Ready { schema, physical, column }))
+        Ok((!is_row).then_some(Ready { schema, physical, column, is_immutable }))
     }
 
     /// The expression's value; `None` if it has to be run as a query.
     pub(crate) fn compute(&self, compiled: &Compiled, values: &[Value]) -> Result<Option<Value>, SqlError> {
-        let Some(Ready { schema, physical, column }) = &compiled.ready else { return Ok(None) };
+        let Some(Ready { schema, physical, column, .. }) = &compiled.ready else { return Ok(None) };
         let array = |(value, field): (&Value, &Arc<arrow::datatypes::Field>)| -> Result<ArrayRef, SqlError> {
             let array = to_array(value)?;
             match array.data_type() == field.data_type() {

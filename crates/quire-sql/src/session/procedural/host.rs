@@ -90,6 +90,10 @@ impl<'a> SessionHost<'a> {
 
     /// The value of an expression that needs no query.
     fn computed_at_once(&self, query: Query<'_>, values: &[Value]) -> Result<Option<Value>, Error> {
+        // It may be another transaction than the last query's.
+        if let Block::Open(transaction) = &self.session.block {
+            self.session.statement.cell.moments.begin_transaction(transaction.began());
+        }
         match query {
             Query::Prepared(prepared) => text_in(prepared)?.computed(&self.session.statement, values),
             Query::Text(_) => Ok(None),
