@@ -65,7 +65,7 @@ impl VisitorMut for Calls<'_> {
         // The column is called as the function is.
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(expr) = item
-                && matches!(&*expr, Expr::Function(Function { name, .. }) if called(name).is_some())
+                && is_named_by_call(expr)
             {
                 *item = SelectItem::ExprWithAlias { alias: Ident::with_quote('"', column_name(expr)), expr: expr.clone() };
             }
@@ -188,6 +188,16 @@ impl Calls<'_> {
             ControlFlow::Continue(())
         });
         (!failed).then_some(expr)
+    }
+}
+
+/// Whether a result column is called as a user's function is.
+fn is_named_by_call(expr: &Expr) -> bool {
+    match expr {
+        Expr::Function(Function { name, .. }) => called(name).is_some(),
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::Collate { expr: inner, .. } => is_named_by_call(inner),
+        Expr::CompoundFieldAccess { root: inner, .. } | Expr::Case { else_result: Some(inner), .. } => is_named_by_call(inner),
+        _ => false,
     }
 }
 

@@ -219,6 +219,7 @@ impl ScopeCell {
     /// With what statements of functions share with those that call them.
     pub(crate) fn called_from(self, caller: &ScopeCell) -> ScopeCell {
         ScopeCell {
+            moments: caller.moments.clone(),
             own_sequences: caller.own_sequences.clone(),
             inbox: caller.inbox.clone(),
             listed: Listed { cursors: caller.listed.cursors.clone(), ..Listed::default() },

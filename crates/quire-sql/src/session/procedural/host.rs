@@ -85,19 +85,18 @@ impl<'a> SessionHost<'a> {
                 prepared
             }
         };
-        text_in(&prepared)?.computed(&self.session.statement, values)
+        self.computed_at_once(Query::Prepared(&prepared), values)
     }
 
     /// The value of an expression that needs no query.
-    fn computed_at_once(&self, query: Query<'_>, values: &[Value]) -> Result<Option<Value>, Error> {
-        // It may be another transaction than the last query's.
+    fn computed_at_once(&mut self, query: Query<'_>, values: &[Value]) -> Result<Option<Value>, Error> {
+        let Query::Prepared(prepared) = query else { return Ok(None) };
+        // The last query may have had other settings, and another transaction.
+        self.session.apply_settings();
         if let Block::Open(transaction) = &self.session.block {
             self.session.statement.cell.moments.begin_transaction(transaction.began());
         }
-        match query {
-            Query::Prepared(prepared) => text_in(prepared)?.computed(&self.session.statement, values),
-            Query::Text(_) => Ok(None),
-        }
+        text_in(prepared)?.computed(&self.session.statement, values)
     }
 
     /// Runs a statement. Its syntax tree is in no future but the session's: see [`Origin`].
