@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArguments, Ident, ObjectNamePart, OrderByKind, Query, SelectItem, SetExpr, UnaryOperator, Value,
+    BinaryOperator, Expr, FunctionArguments, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, UnaryOperator, Value,
     ValueWithSpan,
 };
 use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, is_own_pattern, like_pattern, similar_pattern};
@@ -16,6 +16,7 @@ use crate::syntax::casts::cast_parts;
 use crate::syntax::collations;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
+use crate::syntax::outer_columns::relation_names;
 use crate::syntax::queries;
 use crate::syntax::set_returning::gives_rows;
 use crate::syntax::type_operators::is_unnest;
@@ -217,6 +218,21 @@ fn has_unnest(expr: &Expr) -> bool {
     visit_expressions(expr, |expr| if is_unnest(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
+/// Whether what is selected reads the query around, and no relation of its own: an aggregate of it would be one of that query.
+fn selects_outer_only(select: &Select) -> bool {
+    let (own, mut reads_outer) = (relation_names(select), false);
+    let reads_own = visit_expressions(&select.projection, |expr| {
+        let is_own = match expr {
+            Expr::Identifier(_) => !select.from.is_empty(),
+            Expr::CompoundIdentifier(parts) => parts.iter().any(|part| own.contains(&fold(part))),
+            _ => return ControlFlow::Continue(()),
+        };
+        reads_outer |= !is_own;
+        if is_own { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    reads_outer && reads_own.is_continue()
+}
+
 /// `ARRAY(SELECT x … ORDER BY y)` by way of `array_agg`.
 fn array_of(mut query: Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Expr, SqlError> {
     let SetExpr::Select(select) = query.body.as_ref() else { return Ok(array_of_rows(query)) };
@@ -235,7 +251,7 @@ fn array_of(mut query: Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Exp
         _ => ControlFlow::Continue(()),
     };
     let has_others = select.having.is_some() || select.projection.iter().any(|item| visit_expressions(item, gathers).is_break());
-    if is_cut || grouped || has_others || select.distinct.is_some() || select.projection.iter().any(several) {
+    if is_cut || grouped || has_others || selects_outer_only(select) || select.distinct.is_some() || select.projection.iter().any(several) {
         return Ok(array_of_rows(query));
     }
     let order = match query.order_by.take().map(|order| order.kind) {
