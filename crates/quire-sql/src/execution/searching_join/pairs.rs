@@ -203,7 +203,7 @@ impl Joining {
 
     /// The next rows of the right side. To be sorted they are as many as will look among them, or fewer where memory is short.
     async fn read(&mut self) -> Result<Option<Part>> {
-        let wanted = if self.left.sorted.is_some() { 1 } else { self.left.rows.num_rows().min(SORTED_ROWS_MAX) };
+        let wanted = if self.left.sorted.is_some() { 1 } else { self.left.rows.num_rows().clamp(1, SORTED_ROWS_MAX) };
         let (mut batches, mut count) = (vec![], 0);
         self.memory.free();
         while let Some(right) = self.right.as_mut().filter(|_| count < wanted) {
