@@ -1,7 +1,7 @@
 //! A correlated subquery as an asynchronous function of the columns around it: it puts their values into the subquery's plan and runs that, once
 //! for each distinct set of them, or for each row where the subquery calls what differs from call to call. Many runs are made at once where that
 //! can be done (`many_runs`); else after a few there is one plan for those that follow ([`SubqueryRuns`]). Which subqueries become such calls
-//! is decided in `per_row_subqueries`.
+//! is decided in `per_row_subqueries`. An IN that reads no row around it runs once (`subquery_values`).
 
 use std::collections::HashMap;
 use std::fmt;
