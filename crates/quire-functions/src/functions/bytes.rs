@@ -32,17 +32,17 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         };
     }
     macro_rules! sends {
-        ($name:literal, $kind:expr) => {
-            Function::udf($name, vec![form(&[$kind], Gives::Is(Bytea), sent)])
+        ($name:literal, $kind:expr, $ty:ident) => {
+            Function::udf($name, vec![form(&[$kind], Gives::Is(Bytea), |call| sent(call, SqlType::$ty))])
         };
     }
     vec![
-        sends!("int2send", Kind::Of(SqlType::Int2)),
-        sends!("int4send", Int4),
-        sends!("int8send", Int8),
-        sends!("float4send", Kind::Of(SqlType::Float4)),
-        sends!("float8send", Kind::Float8),
-        sends!("textsend", Text),
+        sends!("int2send", Kind::Of(SqlType::Int2), Int2),
+        sends!("int4send", Int4, Int4),
+        sends!("int8send", Int8, Int8),
+        sends!("float4send", Kind::Of(SqlType::Float4), Float4),
+        sends!("float8send", Kind::Float8, Float8),
+        sends!("textsend", Text, Text),
         Function::udf(
             "encode",
             vec![form(&[Bytea, Text], Gives::Is(Text), |call| {
@@ -144,8 +144,8 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 }
 
 /// Values as the protocol has them in binary.
-fn sent(call: &Call) -> Result<ArrayRef> {
-    let (value, ty) = (&call.arrays[0], SqlType::of_field(&call.fields[0]).unwrap_or(SqlType::Text));
+fn sent(call: &Call, ty: SqlType) -> Result<ArrayRef> {
+    let value = &call.arrays[0];
     call.blobs((0..call.rows).map(|row| {
         let mut out = vec![];
         values::write_binary(value, row, ty, &mut out);

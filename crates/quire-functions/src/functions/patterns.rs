@@ -46,14 +46,9 @@ pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
     Ok(out)
 }
 
-/// SIMILAR TO's pattern as a regular expression over the whole string.
+/// SIMILAR TO's pattern as a regular expression over the whole string. The part that `substring` is to give stands between two double quotes with
+/// the escape character before them, and becomes a group.
 pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
-    Ok(format!("^(?:{})$", similar_part(pattern, escape)?))
-}
-
-/// Likewise of `substring(text SIMILAR pattern ESCAPE character)`, whose pattern may say which part is wanted: it stands between two double quotes
-/// with the escape character before them, and becomes a group.
-pub(super) fn similar_substring(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let (mut parts, mut characters) = (vec![String::new()], pattern.chars());
     while let Some(c) = characters.next() {
         let next = if Some(c) == escape { characters.next() } else { None };

@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock};
 use super::column_builders::{Row, bools, int4s, wanted};
 use super::native::{Call, plain, sql_error};
 use super::overloads::{Form, Function, Gives, Kind, form};
-use super::patterns::similar_substring;
+use super::patterns::similar_pattern;
 use super::result_limits::Growing;
 use crate::SqlError;
 
@@ -496,7 +496,7 @@ pub(super) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
                 if escape.chars().nth(1).is_some() {
                     return Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character."));
                 }
-                compile(&similar_substring(pattern, escape.chars().next())?, &Options::parse("")?)?
+                compile(&similar_pattern(pattern, escape.chars().next())?, &Options::parse("")?)?
             }
         };
         let found = regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1)).map(str::to_string));

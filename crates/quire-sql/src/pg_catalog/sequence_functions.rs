@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, StringArray};
-use arrow::compute::cast;
+use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
 use quire_functions::quoted;
 use quire_kit::task;
-use quire_types::{Rights, RightsTarget, TableId};
+use quire_types::{Rights, RightsTarget, SqlType, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_named;
-use crate::pg_catalog::udf::{argument, flag, register_function, text_of};
+use crate::pg_catalog::udf::{argument, register_function, text_of};
 use crate::syntax::ast::object_name;
 use crate::transaction::scope::ScopeCell;
 
@@ -33,15 +33,17 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         each(allowed(cell, sequences(cell, args)?, Rights::USAGE | Rights::SELECT)?, |id, _| cell.current_value(id))
     });
     add("setval", DataType::Int64, |cell, args, _| {
-        let values = cast(argument(args, 1)?, &DataType::Int64).map_err(|e| SqlError::new("42883", e.to_string()))?;
+        let values = read_as(argument(args, 1)?, SqlType::Int8)?;
         let values = values.as_primitive::<Int64Type>();
+        let are_called = args.get(2).map(|flags| read_as(flags, SqlType::Bool)).transpose()?;
+        let are_called = are_called.as_ref().map(|flags| flags.as_boolean());
         let mut out = vec![];
         for (row, id) in allowed(cell, to_move(cell, sequences(cell, args)?, "setval")?, Rights::UPDATE)?.into_iter().enumerate() {
-            let Some(id) = id.filter(|_| values.is_valid(row)) else {
+            let Some(id) = id.filter(|_| values.is_valid(row) && are_called.is_none_or(|flags| flags.is_valid(row))) else {
                 out.push(None);
                 continue;
             };
-            cell.set_value(id, values.value(row), args.len() < 3 || flag(args, 2, row))?;
+            cell.set_value(id, values.value(row), are_called.is_none_or(|flags| flags.value(row)))?;
             out.push(Some(values.value(row)));
         }
         Ok(Arc::new(Int64Array::from(out)))
@@ -56,6 +58,12 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         Ok(Arc::new(values.collect::<Int64Array>()))
     });
     add("pg_get_serial_sequence", DataType::Utf8, serial_sequence);
+}
+
+/// An argument in the type that it is to have: a constant in quotes comes as a text.
+fn read_as(given: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
+    cast_with_options(given, &ty.arrow(), &CastOptions { safe: false, ..CastOptions::default() })
+        .map_err(|error| SqlError::new("22P02", format!("invalid input syntax for type {}", ty.name())).with_detail(error.to_string()))
 }
 
 /// The sequences that the first argument names, by oid or by name.
