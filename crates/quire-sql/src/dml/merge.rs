@@ -27,12 +27,16 @@ use crate::names::columns::named_columns;
 use crate::names::merge_clauses::is_matched;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::{binary, case, equal};
+use crate::syntax::expressions::{binary, case, column_of, equal, quoted};
 use crate::syntax::merge_actions::{does_nothing, inserts_defaults};
 use crate::syntax::overriding::Overriding;
 use crate::syntax::queries;
+use crate::syntax::user_calls::may_vary;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
+
+/// What the number of the clause is called where it is a column.
+const CLAUSE: &str = "quire:clause";
 
 /// What a clause does; `at` is the query's column with the first of its values.
 enum Action {
@@ -98,7 +102,9 @@ impl StatementContext {
         let table = target.def.clone();
         let matched = Expr::IsNotNull(Box::new(target.column(ROW_ID_FIELD)));
         let inserts = clauses.iter().any(|clause| !is_matched(clause));
-        let number = numbered(&clauses, &matched);
+        let mut number = numbered(&clauses, &matched);
+        // Each value asks for the number again.
+        let once = may_vary(&number).then(|| as_column(&mut number));
         let mut values = vec![number.clone()];
         let mut actions = vec![];
         // Row id and columns come first.
@@ -111,7 +117,7 @@ impl StatementContext {
             actions.push(action);
         }
         let from = joined(source, target.relation().relation, *on, inserts);
-        let mut query = queries::select(target.items(vec![], values), vec![from], None);
+        let mut query = queries::select(target.items(vec![], values), [from].into_iter().chain(once).collect(), None);
         query.with = with;
         Ok(MergePlan { table, query, actions, is_part: false })
     }
@@ -359,6 +365,17 @@ fn numbered(clauses: &[MergeClause], matched: &Expr) -> Expr {
         (condition, integer(i))
     });
     case(branches, None)
+}
+
+/// A relation that computes the number once for each row; its column takes the number's place.
+fn as_column(number: &mut Expr) -> TableWithJoins {
+    let name = quoted(CLAUSE);
+    let number = std::mem::replace(number, column_of(&name, CLAUSE));
+    let mut relation = queries::derived(queries::select(vec![queries::item(number, CLAUSE)], vec![], None), name, vec![]);
+    if let TableFactor::Derived { lateral, .. } = &mut relation.relation {
+        *lateral = true;
+    }
+    relation
 }
 
 fn not(expr: Expr) -> Expr {

@@ -30,11 +30,13 @@ use crate::names::updatable_views::ChangedView;
 use crate::planner::changed_views::{own_name, rows_of_view};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
+use crate::syntax::column_names::is_column;
 use crate::syntax::conflict_target::inferred;
-use crate::syntax::expressions::{all, equal};
+use crate::syntax::expressions::{all, case, equal, taken};
 use crate::syntax::identifiers::fold;
 use crate::syntax::mentioned_columns::mentioned_columns;
 use crate::syntax::queries;
+use crate::syntax::user_calls::may_vary;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -122,24 +124,33 @@ impl StatementContext {
                 let (set, more) = actions(&target, update)?;
                 let columns = self.changed_columns(&table, &set)?;
                 triggers.iter_mut().for_each(|triggers| triggers.setting(&set));
+                let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
+                let mut changed_by: Vec<(u64, u64)> = vec![];
                 for batch in self.meet(&target, &rows, key, more).await? {
-                    met.extend(numbers(&batch, 0));
-                    let Some(Met { mut new, ids, mut before, mut after }) = change_met(&columns, &table, &batch, &mut writer)? else {
+                    for (number, id) in numbers(&batch, 0).into_iter().zip(numbers(&batch, 1)) {
+                        met.insert(number);
+                        last_to_meet.entry(id).and_modify(|last| *last = number.max(*last)).or_insert(number);
+                    }
+                    let Some(Met { mut new, mut ids, mut before, mut after }) = change_met(&columns, &table, &batch, &mut writer)? else {
                         continue;
                     };
                     if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Update)) {
                         let rows = (Some(before.clone()), Some(after.clone()));
                         let (stays, changed) = self.before_rows(triggers, Operation::Update, rows, transaction).await?;
                         writer.keep(ids.iter().zip(stays.iter()).filter(|(_, stays)| *stays != Some(true)).map(|(id, _)| *id));
-                        (new, before, after) = (staying(new, &stays), chosen(&before, &stays)?, changed.unwrap_or(after));
+                        (new, ids) = (staying(new, &stays), staying(ids, &stays));
+                        (before, after) = (chosen(&before, &stays)?, changed.unwrap_or(after));
                     }
+                    changed_by.extend(ids.into_iter().zip(new.iter().copied()));
                     writer.effects.changed(&before, Some(&after))?;
                     self.check_policies(checks.as_ref(), &after).await?;
                     triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Update, Some(&before), Some(&after)));
                     written.add(after, new.into_iter().map(|number| given[number as usize]), true);
                 }
-                // What was there, and was left as it is, may be met again.
-                if key.repeats(&without(&rows, &met)?)? {
+                // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
+                let keeps_key = !key.positions.iter().any(|position| set.contains(position));
+                let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
+                if keeps_key && changed_by.iter().any(is_met_again) || key.repeats(&without(&rows, &met)?)? {
                     return Err(twice());
                 }
             }
@@ -332,7 +343,13 @@ fn check_immediate(table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
 
 /// DO UPDATE: the columns that are set, and what the query computes: whether the row is to be changed, then the values.
 fn actions(target: &Target, update: DoUpdate) -> Result<(Vec<usize>, Vec<Expr>), SqlError> {
-    let (set, values) = target.assigned(update.assignments)?;
+    let (set, mut values) = target.assigned(update.assignments)?;
+    // Only for the rows that are changed: `SET a = t.a / excluded.b WHERE excluded.b <> 0`.
+    if let Some(condition) = update.selection.as_ref().filter(|condition| !may_vary(condition)) {
+        for value in values.iter_mut().filter(|value| !is_column(value) && !matches!(value, Expr::Value(_))) {
+            *value = case([(condition.clone(), taken(value))], None);
+        }
+    }
     let condition = update.selection.unwrap_or_else(|| Expr::Value(Value::Boolean(true).into()));
     let mut more = vec![condition];
     more.extend(values);

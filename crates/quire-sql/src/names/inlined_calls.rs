@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident, Query, Select, SelectItem,
     SetExpr, Statement, Value, VisitorMut,
 };
-use quire_types::{ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType};
+use quire_types::{ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType, SqlType};
 use quire_walk::{VisitMut, visit_expressions};
 
 use crate::names::functions::{is_polymorphic, takes};
@@ -120,7 +120,8 @@ impl Calls<'_> {
             ControlFlow::Continue(())
         });
         self.added += size;
-        if function.is_strict && !(is_strict(&body) && uses.iter().all(|uses| *uses > 0)) {
+        let has_arrays = function.types().any(|ty| matches!(ty, FunctionType::Value(SqlType::Array(_), _)));
+        if function.is_strict && !(is_strict(&body, has_arrays) && uses.iter().all(|uses| *uses > 0)) {
             return None;
         }
         // What is computed once must not be computed twice, and what is computed must not be left out.
@@ -205,9 +206,10 @@ fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|own| own == name)
 }
 
-/// Whether an expression is NULL whenever something in it is.
-fn is_strict(expr: &Expr) -> bool {
+/// Whether an expression is NULL whenever something in it is. Of arrays `||` gives the other one then.
+fn is_strict(expr: &Expr, has_arrays: bool) -> bool {
     let is_lenient = |expr: &Expr| match expr {
+        Expr::BinaryOp { op: BinaryOperator::StringConcat, .. } => has_arrays,
         Expr::BinaryOp { op, .. } => matches!(op, BinaryOperator::And | BinaryOperator::Or),
         Expr::Function(call) => call.name.0.last().and_then(|part| part.as_ident()).is_none_or(|name| is_among(LENIENT, &fold(name))),
         Expr::UnaryOp { .. } | Expr::Cast { .. } | Expr::Nested(_) | Expr::Value(_) => false,

@@ -2,6 +2,8 @@
 //!
 //! DataFusion turns a correlated one into a join only if an aggregate guarantees a single row. So an aggregate is added that takes the
 //! first row and notes whether there are more. The function around it raises 21000 in that case, and gives NULL if there was no row.
+//!
+//! Others are run before the statement's first row, with their 21000. Where CASE or `coalesce` may not ask for them, they get the same.
 
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ const ONLY: &str = "quire:only";
 
 /// The plan with such subqueries cut to their only row.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    cut(plan, |_| true)
+    cut(plan, |_| true).and_then(cut_where_chosen)
 }
 
 /// Likewise, of those that read no row around them.
@@ -52,6 +54,38 @@ fn cut(plan: LogicalPlan, is_meant: fn(&Subquery) -> bool) -> Result<LogicalPlan
         })
     })?;
     Ok(changed.data)
+}
+
+fn cut_where_chosen(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let may_have_several = |subquery: &Subquery| {
+        let plan = subquery.subquery.as_ref();
+        subquery.outer_ref_columns.is_empty() && !has_a_row(plan) && plan.max_rows().is_none_or(|rows| rows > 1)
+    };
+    let is_one = |expr: &Expr| matches!(expr, Expr::ScalarSubquery(subquery) if may_have_several(subquery));
+    let has_one = |expr: &Expr| held_back(expr).into_iter().any(|part| part.exists(|expr| Ok(is_one(expr))).unwrap_or(false));
+    if !contains_expression(&plan, has_one)? {
+        return Ok(plan);
+    }
+    let with_only = |expr: Expr| match expr {
+        Expr::ScalarSubquery(subquery) if may_have_several(&subquery) => only(subquery).map(Transformed::yes),
+        other => Ok(Transformed::no(other)),
+    };
+    let changed = plan.transform_up_throughout(|node| {
+        rewritten(node, |expr, _| if has_one(&expr) { expr.transform_up(with_only) } else { Ok(Transformed::no(expr)) })
+    })?;
+    Ok(changed.data)
+}
+
+/// The parts of a CASE or `coalesce` that are computed only if those before have not decided.
+fn held_back(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::Case(case) => {
+            let branches = case.when_then_expr.iter().flat_map(|(when, then)| [when, then]).skip(1);
+            branches.chain(&case.else_expr).map(AsRef::as_ref).collect()
+        }
+        Expr::ScalarFunction(call) if call.func.name() == "coalesce" => call.args.iter().skip(1).collect(),
+        _ => vec![],
+    }
 }
 
 /// The type that a subquery gives, if Arrow's does not say it. What is looked for by a uuid is found without.

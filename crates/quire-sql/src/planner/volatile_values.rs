@@ -3,7 +3,7 @@
 //! Some of DataFusion's rules replace a column by the expression behind it. A node above each projection or grouping with volatile
 //! expressions stops them ([`quire_optimizer::once`]). Where the query has no name for the value, as in `ORDER BY random()` and
 //! `coalesce(random(), 0)`, it gets a column of its own: a sort asks its input for what it still needs, and coalesce is planned as a CASE
-//! that evaluates its argument twice.
+//! that evaluates its argument twice. So does `avg(random())`, which is a sum and a count.
 //!
 //! Volatile values that are selected but not sorted by are computed after the sort: `SELECT nextval('s'), name … ORDER BY name` numbers the
 //! rows in that order, and with LIMIT uses no more numbers than it shows. Likewise after functions that give rows: `SELECT unnest(a), random()`
@@ -14,14 +14,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result, TableReference};
-use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::expr::{AggregateFunctionParams, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::logical_plan::{Sort, SubqueryAlias, Window};
+use datafusion::logical_expr::logical_plan::{Aggregate, Sort, SubqueryAlias, Window};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection};
 use parking_lot::Mutex;
 use quire_optimizer::{contains_expression, contains_node, copy_of, is_once, once, varies};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::planner::aggregates_in_order::function;
 use crate::planner::node_expressions::rewritten;
 
 /// What columns for such values are called, with a number.
@@ -177,8 +178,39 @@ fn with_own_columns(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         LogicalPlan::Window(window) if window.window_expr.iter().any(|expr| keys_of(expr).any(varies)) => {
             over_columns(window).map(Transformed::yes)
         }
+        LogicalPlan::Aggregate(groups) if !averaged(&groups.aggr_expr).is_empty() => {
+            let mut own = Own::default();
+            let shared: Vec<(Expr, Expr)> =
+                averaged(&groups.aggr_expr).into_iter().map(|value| (value.clone(), own.column(value.clone()))).collect();
+            let names = NamePreserver::new_for_projection();
+            let read = |expr: Expr| {
+                let name = names.save(&expr);
+                let read = expr.transform_down(|part| {
+                    Ok(shared
+                        .iter()
+                        .find(|(value, _)| *value == part)
+                        .map_or(Transformed::no(part), |(_, own)| Transformed::yes(own.clone())))
+                })?;
+                Ok(name.restore(read.data))
+            };
+            let aggregates = groups.aggr_expr.into_iter().map(read).collect::<Result<_>>()?;
+            let rows = Arc::new(own.above(groups.input)?.build()?);
+            Ok(Transformed::yes(LogicalPlan::Aggregate(Aggregate::try_new(rows, groups.group_expr, aggregates)?)))
+        }
         other => Ok(Transformed::no(other)),
     }
+}
+
+/// Such values that a count and a sum both have, as their argument or filter.
+fn averaged(aggregates: &[Expr]) -> Vec<&Expr> {
+    let called = |name: &'static str| {
+        aggregates.iter().filter_map(function).filter(move |function| function.func.name() == name).map(|function| &function.params)
+    };
+    let has = |sum: &AggregateFunctionParams, value: &Expr| {
+        sum.args.iter().chain(sum.filter.as_deref()).any(|given| given.exists(|part| Ok(part == value)).unwrap_or(false))
+    };
+    let counted = called("count").flat_map(|count| count.args.iter().chain(count.filter.as_deref()));
+    counted.filter(|value| varies(value) && called("sum").any(|sum| has(sum, value))).collect()
 }
 
 fn by_columns(sort: Sort) -> Result<LogicalPlan> {
