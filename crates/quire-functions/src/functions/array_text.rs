@@ -1,7 +1,7 @@
 //! Arrays as text: `array_to_string`, and what `string_agg` makes of what was gathered.
 
-use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::compute::cast;
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use arrow::compute::{cast, nullif};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
@@ -28,7 +28,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
             "quire_joined",
             Volatility::Stable,
             vec![
-                form(&[Kind::Array, Text], Gives::By(of_items), |call| if gives_bytes(call) { join_bytes(call) } else { to_string(call) }),
+                form(&[Kind::Array, Text], Gives::By(of_items), |call| if gives_bytes(call) { join_bytes(call) } else { join_texts(call) }),
                 form(&[Kind::Array, Kind::Array], Gives::By(of_items), |call| {
                     if gives_bytes(call) { join_bytes(call) } else { join_gathered(call) }
                 }),
@@ -57,16 +57,26 @@ fn to_string(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
+/// Likewise, but NULL where there is no item but NULL.
+fn join_texts(call: &Call) -> Result<ArrayRef> {
+    let joined = to_string(call)?;
+    let Some(lists) = call.arrays[0].as_list_opt::<i32>().filter(|lists| lists.values().logical_null_count() > 0) else {
+        return Ok(joined);
+    };
+    let has_none: BooleanArray = lists.iter().map(|items| items.map(|items| items.logical_null_count() == items.len())).collect();
+    Ok(nullif(&joined, &has_none)?)
+}
+
 /// Texts, each but the first with the text of the other array before it.
 fn join_gathered(call: &Call) -> Result<ArrayRef> {
     let (texts, between) = (list_of_texts(&call.arrays[0])?, list_of_texts(&call.arrays[1])?);
     call.texts(each2(texts, between, |texts, between| {
-        let mut out = String::new();
-        for (at, (text, before)) in texts.into_iter().zip(between).enumerate() {
-            out.extend(before.filter(|_| at > 0));
-            out.extend(text);
+        let mut out: Option<String> = None;
+        for (text, before) in texts.into_iter().zip(between).filter(|(text, _)| text.is_some()) {
+            let before = before.filter(|_| out.is_some());
+            out.get_or_insert_default().extend(before.into_iter().chain(text));
         }
-        Ok(Some(out))
+        Ok(out)
     }))
 }
 
@@ -95,7 +105,10 @@ fn join_bytes(call: &Call) -> Result<ArrayRef> {
         let mut others = others.iter().flat_map(|others| others.as_binary_view());
         let mut joined = None;
         for bytes in values.as_binary_view() {
-            append(&mut joined, others.next().flatten().unwrap_or(&constant), bytes.unwrap_or_default())?;
+            let before = others.next().flatten().unwrap_or(&constant);
+            if let Some(bytes) = bytes {
+                append(&mut joined, before, bytes)?;
+            }
         }
         Ok(joined)
     }))

@@ -26,7 +26,7 @@ use crate::syntax::ast::{call, constraint, constraint_mut};
 use crate::syntax::column_names::{column_name, derived_names, item_name, marked};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::set_returning::has_one_column;
+use crate::syntax::set_returning::{declared_column, gives_members, has_one_column};
 
 /// Writes such joins out in all queries of a statement whose relations have their schemas.
 pub(crate) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>) {
@@ -216,18 +216,29 @@ impl Written<'_> {
                 (alias.name.clone(), alias.columns.clone(), self.result(subquery)?)
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => return self.joined(table_with_joins),
+            TableFactor::Function { name, alias, with_ordinality, .. }
+            | TableFactor::Table { name, alias, args: Some(_), with_ordinality, .. }
+                if has_one_column(name) || name.0.last()?.as_ident().is_some_and(|function| gives_members(&fold(function))) =>
+            {
+                let function = name.0.last()?.as_ident()?;
+                let name = alias.as_ref().map_or(function, |alias| &alias.name).clone();
+                let own = match gives_members(&fold(function)) {
+                    true => vec!["key".to_string(), "value".to_string()],
+                    false => vec![declared_column(&fold(function)).map_or_else(|| fold(&name), String::from)],
+                };
+                let named = alias.as_ref().map(|alias| alias.columns.clone()).unwrap_or_default();
+                (name, named, numbered(own, *with_ordinality))
+            }
+            TableFactor::UNNEST { alias: Some(alias), array_exprs, with_ordinality, .. } if alias.columns.len() == array_exprs.len() => {
+                let own = alias.columns.iter().map(|column| fold(&column.name)).collect();
+                (alias.name.clone(), alias.columns.clone(), numbered(own, *with_ordinality))
+            }
             TableFactor::Function { alias: Some(alias), .. }
             | TableFactor::UNNEST { alias: Some(alias), .. }
             | TableFactor::Table { alias: Some(alias), args: Some(_), .. }
                 if !alias.columns.is_empty() =>
             {
                 (alias.name.clone(), alias.columns.clone(), vec![])
-            }
-            // The column of a function that has one is called as its relation is.
-            TableFactor::Function { name, alias, .. } | TableFactor::Table { name, alias, args: Some(_), .. } if has_one_column(name) => {
-                let own = name.0.last()?.as_ident()?;
-                let name = alias.as_ref().map_or(own, |alias| &alias.name).clone();
-                (name.clone(), vec![], vec![fold(&name)])
             }
             _ => return None,
         };
@@ -348,6 +359,12 @@ impl Written<'_> {
             }
         }
     }
+}
+
+/// A function's columns, with that of WITH ORDINALITY.
+fn numbered(mut columns: Vec<String>, with_ordinality: bool) -> Vec<String> {
+    columns.extend(with_ordinality.then(|| "ordinality".to_string()));
+    columns
 }
 
 /// A column of a select list, with its name if it would have another.

@@ -29,6 +29,7 @@ mod row_types;
 mod rows_in_changes;
 pub(crate) mod sequence_defaults;
 mod shadowed_columns;
+mod short_aliases;
 mod unnested_rows;
 pub(crate) mod updatable_views;
 pub(crate) mod user_aggregate;

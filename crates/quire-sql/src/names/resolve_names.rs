@@ -22,7 +22,7 @@ use crate::names::resolver::Resolver;
 use crate::names::shadowed_columns;
 use crate::names::{
     extension_functions, function_calls, function_relations, join_using, merge_clauses, misplaced_aggregates, outer_aggregates,
-    populated_records, reg_casts, row_expansion, rows_in_changes, unnested_rows, user_types, whole_rows,
+    populated_records, reg_casts, row_expansion, rows_in_changes, short_aliases, unnested_rows, user_types, whole_rows,
 };
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
@@ -69,7 +69,7 @@ pub(crate) fn resolve(
         row_expansion::write_out(&mut statement, &names.resolver());
     }
     if names.has_select {
-        for write_out in [join_using::write_out, shadowed_columns::write_out, grouped_keys::write_out] {
+        for write_out in [short_aliases::complete, join_using::write_out, shadowed_columns::write_out, grouped_keys::write_out] {
             write_out(&mut statement, &names.resolver());
             cancel::check()?;
         }

@@ -79,17 +79,20 @@ fn json_items(factor: &TableFactor) -> Option<Vec<(String, Expr)>> {
     let called = fold(function);
     let relation = alias.as_ref().map_or(function, |alias| &alias.name);
     let own = fold(relation);
-    let declared = match called.as_str() {
+    let mut declared = match called.as_str() {
         name if gives_members(name) => vec!["key", "value"],
         name if name.contains("_array_elements") => vec!["value"],
         "jsonb_path_query" | "jsonb_path_query_tz" => vec![own.as_str()],
         _ => return None,
     };
+    let items = declared.len();
+    declared.extend(has_ordinality(factor).then_some("ordinality"));
     let named = alias.as_ref().map_or(&[][..], |alias| &alias.columns);
     let columns = declared.iter().enumerate().map(|(at, declared)| {
         let column = named.get(at).map_or_else(|| declared.to_string(), |column| fold(&column.name));
         let value = Expr::CompoundIdentifier(vec![relation.clone(), Ident::with_quote('"', column.clone())]);
         let value = match items_type(&called) {
+            _ if at == items => value,
             Some(known) if *declared != "key" => call(known, vec![value]),
             _ => cast_to(value, SqlType::Text),
         };
@@ -107,7 +110,7 @@ fn spell_wildcards(select: &mut Select) {
     for table in &select.from {
         gather(table, false, &mut |factor, _| {
             relations.push(name_of(factor).map(|name| {
-                let known = json_items(factor).filter(|_| !has_ordinality(factor));
+                let known = json_items(factor);
                 let star = || {
                     let name = ObjectName::from(vec![Ident::with_quote('"', &name)]);
                     let options = WildcardAdditionalOptions::default();

@@ -34,7 +34,8 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
-fn function(expr: &Expr) -> Option<&AggregateFunction> {
+/// The aggregate that an expression is, under whatever name.
+pub(super) fn function(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
         Expr::AggregateFunction(function) => Some(function),
         Expr::Alias(alias) => function(&alias.expr),

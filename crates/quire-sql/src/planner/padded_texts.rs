@@ -3,12 +3,15 @@
 //! Its values are kept without them. So what it is compared with loses its own, unless that is a `text`, and patterns get to see them again.
 //! `=` with a constant is in `pg_operators`.
 
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::string;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
-use quire_functions::functions::with_blanks;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Union, lit};
+use quire_functions::functions::{cast_udf, with_blanks};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -40,6 +43,37 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Likewise an expression by itself, over these columns.
 pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     Ok(expr.transform_up(|expr| Ok(changed(expr, schema)))?.data)
+}
+
+/// The plan with `text` for each `char(n)` that a UNION puts below a `text` or `varchar`. The planner takes the last query's type, and all would be padded.
+pub(super) fn in_unions(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_below_text = |union: &Union, query: &LogicalPlan, at: usize| {
+        let (first, own) = (union.inputs[0].schema().field(at), query.schema().field(at));
+        // A constant in quotes is no view, and takes the type of the others.
+        *first.data_type() == DataType::Utf8View
+            && matches!(SqlType::of_field(own), Some(SqlType::Char(_)))
+            && matches!(SqlType::of_field(first), Some(SqlType::Text | SqlType::Varchar(_)))
+    };
+    let has_one = |union: &Union, query: &LogicalPlan| (0..union.schema.fields().len()).any(|at| is_below_text(union, query, at));
+    if !plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(union) if union.inputs.iter().any(|query| has_one(union, query)))))? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up(|node| {
+        let LogicalPlan::Union(union) = node else { return node.recompute_schema().map(Transformed::yes) };
+        let as_text = |query: &Arc<LogicalPlan>| {
+            if !has_one(&union, query) {
+                return Ok(query.clone());
+            }
+            let columns = query.schema().columns().into_iter().enumerate().map(|(at, column)| match is_below_text(&union, query, at) {
+                true => cast_udf().call(vec![Expr::Column(column.clone()), lit("text")]).alias_qualified(column.relation, column.name),
+                false => Expr::Column(column),
+            });
+            LogicalPlanBuilder::from(query.clone()).project(columns)?.build().map(Arc::new)
+        };
+        let inputs = union.inputs.iter().map(as_text).collect::<Result<_>>()?;
+        Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
+    })?;
+    Ok(changed.data)
 }
 
 /// Of columns and casts: nothing else says that it gives a `char(n)`.

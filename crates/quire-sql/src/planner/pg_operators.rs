@@ -325,7 +325,9 @@ fn folded(expr: Expr) -> Result<Expr> {
         Some(ty @ (SqlType::Date | SqlType::Timestamp | SqlType::Interval | SqlType::Time))
             if matches!(value, ScalarValue::Utf8(_)) && !is_of_session(value, ty) =>
         {
-            Ok(Expr::Literal(cast_scalar(value, ty, &Home::unknown())?, None))
+            // A parameter's text that is no such value is an error where it is asked for, which may be nowhere.
+            let constant = cast_scalar(value, ty, &Home::unknown());
+            Ok(constant.map_or(expr, |value| Expr::Literal(value, None)))
         }
         _ => Ok(expr),
     }
@@ -981,6 +983,10 @@ fn concatenation(op: &BinaryOperator, left: &Side, right: &Side) -> Result<Optio
         (true, false) if right.is_text() => Ok(join(shown(left), right.expr.clone())),
         (false, true) if left.is_text() => Ok(join(left.expr.clone(), shown(right))),
         (false, false) if left.is_text() && right.is_text() => Ok(join(left.expr.clone(), right.expr.clone())),
+        (false, false) if left.ty.is_null() && right.ty.is_null() => Ok(Some(Expr::Literal(ScalarValue::Utf8View(None), None))),
+        // The planner would take the bytes for a text's.
+        _ if left.sql == Some(SqlType::Bytea) && right.is_text() => Ok(join(shown(left), right.expr.clone())),
+        _ if right.sql == Some(SqlType::Bytea) && left.is_text() => Ok(join(left.expr.clone(), shown(right))),
         _ => Ok(None),
     }
 }

@@ -78,6 +78,10 @@ fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchem
     if is_marked || !matches!(value, Expr::Literal(..)) {
         check_column(query, column, &given)?;
     }
+    if let Some(ty) = other_text(query, column, &given)? {
+        let text = cast_udf().call(vec![value, lit(ty.name())]);
+        return Ok(Some(if text.get_type(schema)? == *wanted { text } else { cast(text, wanted.clone()) }));
+    }
     let given = given.data_type();
     let number = match with_all_digits(wanted).filter(|ty| ty.arrow() == *wanted) {
         Some(_) if given == wanted => value,
@@ -90,17 +94,32 @@ fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchem
     Ok(Some(if number.get_type(schema)? == *wanted { number } else { cast(number, wanted.clone()) }))
 }
 
+/// The first term's type, if the two are different types of texts, or of arrays of them: `name || '/'` is no `varchar`, as `name` is.
+fn other_text(query: &RecursiveQuery, column: usize, given: &Field) -> Result<Option<SqlType>> {
+    let item = |ty: SqlType| ty.element().unwrap_or(ty);
+    let of_texts =
+        |field| SqlType::of_field(field).filter(|ty| matches!(item(*ty), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)));
+    match (of_texts(query.static_term.schema().field(column)), of_texts(given)) {
+        (Some(first), Some(given)) if first != given && first.element().is_some() == given.element().is_some() => match item(first) {
+            SqlType::Text | SqlType::Varchar(None) => Ok(Some(first)),
+            _ => Err(sql_error(too_narrow(query, column, &first.name(), &given.name()))),
+        },
+        _ => Ok(None),
+    }
+}
+
+fn too_narrow(query: &RecursiveQuery, column: usize, first: &str, given: &str) -> SqlError {
+    let (name, column) = (&query.name, column + 1);
+    let message = format!("recursive query \"{name}\" column {column} has type {first} in non-recursive term but type {given} overall");
+    SqlError::new("42804", message).with_hint("Cast the output of the non-recursive term to the correct type.")
+}
+
 fn check_column(query: &RecursiveQuery, column: usize, given: &Field) -> Result<()> {
     let first = query.static_term.schema().field(column);
     let name = |field: &Field| SqlType::of_field(field).map_or_else(|| field.data_type().to_string(), without_digits);
     let error = match meet(first.data_type(), given.data_type()) {
         Meet::Fits => return Ok(()),
-        Meet::Wider => {
-            let (name, column, first, given) = (&query.name, column + 1, name(first), name(given));
-            let message =
-                format!("recursive query \"{name}\" column {column} has type {first} in non-recursive term but type {given} overall");
-            SqlError::new("42804", message).with_hint("Cast the output of the non-recursive term to the correct type.")
-        }
+        Meet::Wider => too_narrow(query, column, &name(first), &name(given)),
         Meet::Never => SqlError::new("42804", format!("UNION types {} and {} cannot be matched", name(first), name(given))),
     };
     Err(sql_error(error))

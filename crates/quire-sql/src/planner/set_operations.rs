@@ -16,13 +16,13 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::{is_set_operation, queries_of};
 use crate::planner::pg_operators::digits_of_each;
-use crate::planner::{exact_operands, type_coercion, union_literals};
+use crate::planner::{exact_operands, padded_texts, type_coercion, union_literals};
 
 /// The plan of a statement, or of a relation in its FROM, with such types. What a sub-query gives as a value was planned with already.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_one =
         |node: &LogicalPlan| matches!(node, LogicalPlan::Union(_)) || matches!(node, LogicalPlan::Join(join) if is_set_operation(join));
-    let plan = if plan.exists(|node| Ok(is_one(node)))? { type_coercion::with_choices(plan)? } else { plan };
+    let plan = if plan.exists(|node| Ok(is_one(node)))? { padded_texts::in_unions(type_coercion::with_choices(plan)?)? } else { plan };
     let plan = named_alike(flat(union_literals::apply(plan)?)?)?;
     let mut is_found = false;
     plan.apply(|node| {

@@ -1,8 +1,8 @@
 //! Aggregates that are rewritten as a function over the result of `array_agg`.
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
-    FunctionArguments, Ident, ObjectName, OrderByExpr, OrderByOptions, SelectItem, Value,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments,
+    Ident, ObjectName, OrderByExpr, OrderByOptions, SelectItem, Value,
 };
 use quire_functions::functions;
 use quire_types::SqlType;
@@ -10,8 +10,11 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::syntax::ast;
 use crate::syntax::casts::{type_number, typed_cast};
+use crate::syntax::expressions::text_literal;
 use crate::syntax::hypothetical::{self, HYPOTHETICAL};
 use crate::syntax::identifiers::fold;
+use crate::syntax::mentioned_columns::names_column;
+use crate::syntax::user_calls::may_vary;
 
 /// Functions of windows only.
 const WINDOW_ONLY: [&str; 11] =
@@ -167,31 +170,28 @@ fn order_distinct(call: &mut Function) {
 /// second argument is another for each row, from two lists.
 fn in_order(call: &Function) -> Result<Option<Expr>, SqlError> {
     let FunctionArguments::List(list) = &call.args else { return Ok(None) };
-    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(value)), FunctionArg::Unnamed(FunctionArgExpr::Expr(between))] = list.args.as_slice()
-    else {
+    let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(between))] = list.args.as_slice() else {
         return Ok(None);
     };
     let is_constant = matches!(between, Expr::Value(_));
     if is_constant && !has_order(list) {
         return Ok(None);
     }
-    let mut there = call.clone();
-    let is_there = Expr::IsNotNull(Box::new(value.clone()));
-    there.filter = Some(Box::new(match there.filter.take() {
-        Some(filter) => Expr::BinaryOp { left: Box::new(Expr::Nested(filter)), op: BinaryOperator::And, right: Box::new(is_there) },
-        None => is_there,
-    }));
-    let mut joined = gathering(&there, &[0], |value| value)?;
+    let mut joined = gathering(call, &[0], |value| value)?;
     if is_constant {
         // NULL between them is nothing between them.
         let is_null = matches!(between, Expr::Value(constant) if constant.value == Value::Null);
-        joined.push(if is_null { Expr::Value(Value::SingleQuotedString(String::new()).into()) } else { between.clone() });
+        joined.push(if is_null { text_literal("") } else { between.clone() });
         return Ok(Some(ast::call("quire_joined", joined)));
     }
     if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) {
-        return Err(SqlError::unsupported("string_agg(DISTINCT …) with a delimiter that is not a constant"));
+        if names_column(between) || may_vary(between) {
+            return Err(SqlError::unsupported("string_agg(DISTINCT …) with a delimiter that is not a constant"));
+        }
+        joined.push(ast::call("coalesce", vec![between.clone(), text_literal("")]));
+        return Ok(Some(ast::call("quire_joined", joined)));
     }
-    joined.extend(gathering(&there, &[1], |between| between)?);
+    joined.extend(gathering(call, &[1], |between| between)?);
     Ok(Some(ast::call("quire_joined", joined)))
 }
 

@@ -177,8 +177,8 @@ pub(crate) fn mark_namesakes(select: &mut Select) {
 pub(crate) fn derived_names(body: &SetExpr) -> Option<Vec<String>> {
     match body {
         SetExpr::Select(select) => match (select.projection.as_slice(), select.from.as_slice()) {
-            ([SelectItem::Wildcard(_)], [TableWithJoins { relation: TableFactor::Derived { subquery, alias, .. }, joins }])
-                if joins.is_empty() && alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
+            ([SelectItem::Wildcard(options)], [TableWithJoins { relation: TableFactor::Derived { subquery, alias, .. }, joins }])
+                if options.opt_except.is_none() && joins.is_empty() && alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
             {
                 derived_names(&subquery.body)
             }

@@ -11,14 +11,16 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::postgres::operators;
 use crate::syntax::array_forms;
+use crate::syntax::array_subqueries::array_of_rows;
 use crate::syntax::ast::{call, is_row};
 use crate::syntax::balanced_conditions::chain;
 use crate::syntax::casts::{cast_to, typed_cast};
 use crate::syntax::expressions::{self};
 use crate::syntax::identifiers::fold;
+use crate::syntax::mentioned_columns::names_column;
 use crate::syntax::named_arguments::put_in_place;
-use crate::syntax::operator_forms::array_of_rows;
 use crate::syntax::type_operators::{type_argument, unnested};
+use crate::syntax::user_calls::may_vary;
 
 /// Begins the text of the subscript that `(c).zip` is to the planner; see `planner::composites`.
 pub(crate) const ATTRIBUTE: &str = "quire:attribute:";
@@ -321,6 +323,8 @@ pub(crate) fn quantified(value: Expr, op: &BinaryOperator, array: Expr, any: boo
         other => other,
     };
     let in_list = matches!((op, any), (BinaryOperator::Eq, true) | (BinaryOperator::NotEq, false));
+    // IN computes the value anew for each item that is no constant.
+    let in_list = in_list && !(may_vary(&value) && names_column(inner));
     match inner {
         Expr::Array(list) if in_list && !list.elem.is_empty() && !list.elem.iter().any(|e| matches!(e, Expr::Array(_))) => {
             Expr::InList { expr: Box::new(value), list: list.elem.clone(), negated: !any }
@@ -368,7 +372,7 @@ fn like_each(value: &Expr, pattern: &Expr, any: bool, op: BinaryOperator, like: 
         _ => return None,
     };
     Some(match patterns {
-        Expr::Array(array) if !array.elem.is_empty() => {
+        Expr::Array(array) if !array.elem.is_empty() && !may_vary(value) => {
             let alternatives = array.elem.iter().map(|pattern| like(Box::new(value.clone()), Box::new(pattern.clone())));
             all_of(alternatives, if any { BinaryOperator::Or } else { BinaryOperator::And })
         }

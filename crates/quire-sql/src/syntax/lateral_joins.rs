@@ -1,7 +1,10 @@
 //! `FROM t, unnest(t.a) x JOIN u ON …`: the planner lets a lateral relation read only the left side of its own join. So a join with one that
 //! may read more is joined with all that stands before it, which gives the same rows unless it is a RIGHT or FULL JOIN.
 
-use datafusion::sql::sqlparser::ast::{Join, JoinConstraint, JoinOperator, Select, TableFactor, TableWithJoins};
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{Expr, Join, JoinConstraint, JoinOperator, Select, TableFactor, TableWithJoins};
+use quire_walk::{Visit, visit_expressions};
 
 use crate::syntax::ast::constraint;
 use crate::syntax::outer_columns;
@@ -38,7 +41,12 @@ fn in_parentheses(item: &mut TableWithJoins, before: &[TableWithJoins]) {
 }
 
 fn may_read(item: &TableWithJoins, before: &[TableWithJoins]) -> bool {
-    let reads_them = is_lateral(&item.relation) || item.joins.iter().any(|join| reads(join, before));
+    // A name by itself may be of any relation before it. In ON it would find more of them.
+    let is_open = |join: &Join| is_lateral(&join.relation) && has_bare_name(&join.relation);
+    let is_plain = |join: &Join| !matches!(constraint(&join.join_operator), Some(JoinConstraint::On(on)) if has_bare_name(on));
+    let reads_them = is_lateral(&item.relation)
+        || item.joins.iter().any(|join| reads(join, before))
+        || item.joins.iter().any(is_open) && item.joins.iter().all(is_plain);
     reads_them && !item.joins.is_empty() && item.joins.iter().all(keeps_its_meaning)
 }
 
@@ -46,7 +54,12 @@ fn reads(join: &Join, before: &[TableWithJoins]) -> bool {
     is_lateral(&join.relation) && outer_columns::names_any(&join.relation, before)
 }
 
-fn is_lateral(relation: &TableFactor) -> bool {
+fn has_bare_name(within: &impl Visit) -> bool {
+    let found = |expr: &Expr| if matches!(expr, Expr::Identifier(_)) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+    visit_expressions(within, found).is_break()
+}
+
+pub(super) fn is_lateral(relation: &TableFactor) -> bool {
     match relation {
         TableFactor::Derived { lateral, .. } => *lateral,
         TableFactor::UNNEST { array_exprs, .. } => !array_exprs.iter().all(is_constant_value),

@@ -443,7 +443,9 @@ fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
         }
         Expr::TypedString(typed) => {
             if let Ok(ty) = sql_type(&typed.data_type) {
-                *expr = with_precision(typed_cast(Expr::Value(typed.value.clone()), ty), &typed.data_type);
+                let literal = Expr::Value(typed.value.clone());
+                check_literal(&literal, ty)?;
+                *expr = with_precision(typed_cast(literal, ty), &typed.data_type);
             }
         }
         Expr::Exists { subquery, .. } => {

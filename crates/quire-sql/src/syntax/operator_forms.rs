@@ -1,28 +1,16 @@
 //! Operators that the parser binds otherwise than Postgres, or the planner does not know.
 
-use std::ops::ControlFlow;
-
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArguments, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, UnaryOperator, Value,
-    ValueWithSpan,
-};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArguments, ObjectNamePart, UnaryOperator, Value, ValueWithSpan};
 use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, is_own_pattern, like_pattern, similar_pattern};
 use quire_types::SqlType;
-use quire_walk::visit_expressions;
 
 use crate::SqlError;
+use crate::syntax::array_subqueries::array_of;
 use crate::syntax::ast::call;
 use crate::syntax::casts::cast_parts;
 use crate::syntax::collations;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
-use crate::syntax::outer_columns::relation_names;
-use crate::syntax::queries;
-use crate::syntax::set_returning::gives_rows;
-use crate::syntax::type_operators::is_unnest;
-
-/// What an item is called that ARRAY collects from a query's rows.
-const ITEM: &str = "quire:item";
 
 pub(crate) fn rewrite(expr: &mut Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Result<(), SqlError> {
     match expr {
@@ -204,84 +192,6 @@ fn escape_character(escape: &ValueWithSpan) -> Result<Option<char>, SqlError> {
         (first, None) => Ok(first),
         _ => Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character.")),
     }
-}
-
-/// Likewise of a query whose rows are not those that it selects from. They come in its order.
-pub(crate) fn array_of_rows(query: Query) -> Expr {
-    let collect = call("array_agg", vec![Expr::Identifier(Ident::with_quote('"', ITEM))]);
-    let rows = queries::derived(Box::new(query), Ident::with_quote('"', format!("{ITEM}s")), vec![Ident::with_quote('"', ITEM)]);
-    let outer = queries::select(vec![SelectItem::UnnamedExpr(collect)], vec![rows], None);
-    call("quire_array", vec![Expr::Subquery(outer)])
-}
-
-fn has_unnest(expr: &Expr) -> bool {
-    visit_expressions(expr, |expr| if is_unnest(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
-}
-
-/// Whether what is selected reads the query around, and no relation of its own: an aggregate of it would be one of that query.
-fn selects_outer_only(select: &Select) -> bool {
-    let (own, mut reads_outer) = (relation_names(select), false);
-    let reads_own = visit_expressions(&select.projection, |expr| {
-        let is_own = match expr {
-            Expr::Identifier(_) => !select.from.is_empty(),
-            Expr::CompoundIdentifier(parts) => parts.iter().any(|part| own.contains(&fold(part))),
-            _ => return ControlFlow::Continue(()),
-        };
-        reads_outer |= !is_own;
-        if is_own { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    reads_outer && reads_own.is_continue()
-}
-
-/// `ARRAY(SELECT x … ORDER BY y)` by way of `array_agg`.
-fn array_of(mut query: Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Expr, SqlError> {
-    let SetExpr::Select(select) = query.body.as_ref() else { return Ok(array_of_rows(query)) };
-    let grouped = !matches!(&select.group_by, datafusion::sql::sqlparser::ast::GroupByExpr::Expressions(e, _) if e.is_empty());
-    let several = |item: &SelectItem| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => gives_rows(expr) || has_unnest(expr),
-        _ => false,
-    };
-    let is_cut = query.limit_clause.is_some() || query.fetch.is_some();
-    let gathers = |expr: &Expr| match expr {
-        Expr::Function(call)
-            if call.over.is_some() || call.name.0.last().and_then(|p| p.as_ident()).is_some_and(|n| is_aggregate(&fold(n))) =>
-        {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    };
-    let has_others = select.having.is_some() || select.projection.iter().any(|item| visit_expressions(item, gathers).is_break());
-    if is_cut || grouped || has_others || selects_outer_only(select) || select.distinct.is_some() || select.projection.iter().any(several) {
-        return Ok(array_of_rows(query));
-    }
-    let order = match query.order_by.take().map(|order| order.kind) {
-        Some(OrderByKind::Expressions(order)) => order,
-        Some(OrderByKind::All(_)) => return Err(SqlError::unsupported("ORDER BY ALL")),
-        None => vec![],
-    };
-    let SetExpr::Select(select) = query.body.as_mut() else { return Err(SqlError::internal("it is a select")) };
-    let item = match select.projection.as_slice() {
-        [SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }] => expr.clone(),
-        _ => return Err(SqlError::syntax("subquery must return only one column")),
-    };
-    let order = order.into_iter().map(|mut o| {
-        // ORDER BY 1
-        if let Expr::Value(ValueWithSpan { value: Value::Number(..), .. }) = o.expr {
-            o.expr = item.clone();
-        }
-        o
-    });
-    let mut collect = call("array_agg", vec![item.clone()]);
-    if let Expr::Function(function) = &mut collect
-        && let FunctionArguments::List(list) = &mut function.args
-    {
-        let order: Vec<_> = order.collect();
-        if !order.is_empty() {
-            list.clauses.push(datafusion::sql::sqlparser::ast::FunctionArgumentClause::OrderBy(order));
-        }
-    }
-    select.projection = vec![SelectItem::UnnamedExpr(collect)];
-    Ok(call("quire_array", vec![Expr::Subquery(Box::new(query))]))
 }
 
 /// `OPERATOR(pg_catalog.+)` is `+`, but binds as other operators do, which the parser has seen to. Users make no operators: those of other

@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Query, SelectItem, SetE
 
 use crate::syntax::ast::has_subquery;
 use crate::syntax::expressions::taken;
-use crate::syntax::{function_forms, operator_forms, outer_columns, queries};
+use crate::syntax::{array_subqueries, function_forms, outer_columns, queries};
 
 /// Within other queries (not `is_outermost`) the planner's join loses the columns of those further out.
 pub(super) fn rewrite(expr: &mut Expr, is_outermost: bool) {
@@ -12,7 +12,7 @@ pub(super) fn rewrite(expr: &mut Expr, is_outermost: bool) {
     let (Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right }) = expr else { return };
     let Expr::Subquery(query) = right.as_mut() else { return };
     if !(is_outermost && function_forms::is_comparison(compare_op) && name_item(query)) {
-        let rows = operator_forms::array_of_rows(*queries::take(query));
+        let rows = array_subqueries::array_of_rows(*queries::take(query));
         *expr = function_forms::quantified(taken(left), &compare_op.clone(), rows, is_any);
     }
 }

@@ -16,13 +16,13 @@ use crate::syntax::function_forms::{ALL_ATTRIBUTES, VARIADIC_MARK};
 use crate::syntax::select_into;
 use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::syntax::{
-    conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_locking, tokens_only,
-    tokens_sequence, tokens_subscripts, tokens_table,
+    conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_insert, tokens_locking,
+    tokens_only, tokens_sequence, tokens_subscripts, tokens_table,
 };
 
 /// A statement in the parser's spelling.
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let statement = tokens_table::rewrite(storage_clauses::leave_out(statement)?);
+    let statement = tokens_table::rewrite(tokens_insert::rewrite(storage_clauses::leave_out(statement)?));
     let statement = expressions(tokens_subscripts::rewrite(tokens_locking::rewrite(tokens_only::rewrite(statement))));
     whole_statement(tokens_ddl::rewrite(tokens_sequence::rewrite(statement)))
 }

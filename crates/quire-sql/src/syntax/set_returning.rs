@@ -21,7 +21,8 @@ use crate::syntax::identifiers::fold;
 use crate::syntax::named_arguments::put_in_place;
 use crate::syntax::type_names::domain_of;
 use crate::syntax::type_operators::{is_unnest, unnested};
-use crate::syntax::{ast, queries};
+use crate::syntax::user_calls::may_vary;
+use crate::syntax::{ast, lateral_joins, queries};
 
 /// Functions that give rows, and have one column.
 const NAMES: &[&str] = &[
@@ -518,13 +519,17 @@ pub(crate) fn is_constant_value(value: &Expr) -> bool {
     is_constant(&FunctionArg::Unnamed(FunctionArgExpr::Expr(value.clone())))
 }
 
+/// The name that a function has for its only column. Without one that is called as its relation is.
+pub(crate) fn declared_column(function: &str) -> Option<&'static str> {
+    function.contains("array_elements").then_some("value")
+}
+
 /// A function in FROM gives its alias, or its name, to its only column.
 fn named(alias: Option<TableAlias>, function: &str) -> TableAlias {
     let name = Ident::with_quote('"', function);
     let mut alias = alias.unwrap_or_else(|| TableAlias { explicit: true, name, columns: vec![], at: None });
     if alias.columns.is_empty() {
-        // These declare a name for their column.
-        let declared = function.contains("array_elements").then(|| Ident::new("value"));
+        let declared = declared_column(function).map(Ident::new);
         alias.columns.push(TableAliasColumnDef { name: declared.unwrap_or_else(|| alias.name.clone()), data_type: None });
     }
     alias
@@ -532,6 +537,16 @@ fn named(alias: Option<TableAlias>, function: &str) -> TableAlias {
 
 /// The relation with a column of row numbers at its end.
 fn numbered(mut factor: TableFactor, function: &str) -> TableFactor {
+    let lateral = lateral_joins::is_lateral(&factor);
+    // Numbers beside the items cost less than a window for each row of the other relation. They take the arrays twice, and count the items of items.
+    let are_counted =
+        function != "regexp_matches" && matches!(&factor, TableFactor::UNNEST { array_exprs, .. } if !array_exprs.iter().any(may_vary));
+    if lateral
+        && are_counted
+        && let Some(relation) = arrays_beside(&factor, true)
+    {
+        return relation;
+    }
     let alias = match &mut factor {
         TableFactor::Table { alias, .. }
         | TableFactor::Function { alias, .. }
@@ -545,5 +560,5 @@ fn numbered(mut factor: TableFactor, function: &str) -> TableFactor {
     }
     let items = vec![queries::all_columns(), SelectItem::UnnamedExpr(queries::row_number())];
     let subquery = queries::select(items, vec![TableWithJoins { relation: factor, joins: vec![] }], None);
-    TableFactor::Derived { lateral: false, subquery, alias: Some(alias), sample: None }
+    TableFactor::Derived { lateral, subquery, alias: Some(alias), sample: None }
 }
