@@ -203,6 +203,8 @@ impl OpenSession {
 
     /// It runs a statement from now on: in a transaction that begins with it, unless it is in a block.
     pub(crate) fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
+        // A statement that was cancelled may not have noticed yet, on its thread.
+        *self.waits_for.lock() = None;
         let text = match text.len() {
             ..=KEPT_BYTES_MAX => text.clone(),
             _ => SourceText::from(Arc::<str>::from(beginning(text))),
