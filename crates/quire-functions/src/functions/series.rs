@@ -143,8 +143,9 @@ pub(super) fn udf() -> ScalarUDF {
     for takes in [&[Int4, Int4][..], &[Int4, Int4, Int4], &[Int8, Int8], &[Int8, Int8, Int8], &[Exact, Exact], &[Exact, Exact, Exact]] {
         forms.push(listing(takes));
     }
-    forms.push(listing(&[Timestamp, Timestamp, Interval]));
+    // The first is for bounds in quotes.
     forms.push(listing(&[Timestamptz, Timestamptz, Interval]));
+    forms.push(listing(&[Timestamp, Timestamp, Interval]));
     Function::of("quire_rows_of_generate_series", Volatility::Stable, forms)
 }
 
@@ -272,8 +273,9 @@ fn typed(given: Vec<ScalarValue>, home: &Home<'_>) -> Result<(DataType, Vec<Scal
         if types.len() != 3 {
             return Err(refused());
         }
-        // Dates become timestamps with time zone, which is the preferred type.
-        let local = bounds.iter().all(|t| matches!(t, DataType::Timestamp(_, None)) || is_text(t));
+        // Dates and texts become timestamps with time zone, which is the preferred type, unless the other bound has none.
+        let has = |zoned: bool| bounds.iter().any(|t| matches!(t, DataType::Timestamp(_, zone) if zone.is_some() == zoned));
+        let local = has(false) && !has(true);
         let ty = if local { SqlType::Timestamp } else { SqlType::Timestamptz };
         let wanted = [ty, ty, SqlType::Interval];
         let arguments = given.iter().zip(wanted).map(|(value, ty)| super::cast_scalar(value, ty, home)).collect::<Result<Vec<_>>>()?;
