@@ -1,19 +1,21 @@
 //! `CASE WHEN kind = 'user' THEN (SELECT name FROM users WHERE id = reference::int) END`: a subquery that may fail, for rows that do not choose it.
 //!
-//! DataFusion makes a join of it, for all rows. A call is made only for those that choose it.
+//! DataFusion makes a join of it, for all rows. A call is made only for those that choose it, by CASE or `coalesce`.
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quire_optimizer::{contains_node, has_expression, may_fail};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::expr_has_subquery;
 use crate::planner::not_decorrelated::is_correlated;
 use crate::planner::per_row_subqueries::{State, as_call, calls_below};
+use crate::planner::subquery_call::{CALL, UNWANTED, WANTED};
 
-/// The plan, whose types are resolved, with calls for the subqueries of such a CASE.
+/// The plan, whose types are resolved, with calls for the subqueries of such a choice.
 pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
     if !contains_node(&plan, has_choice)? {
         return Ok(Transformed::no(plan));
@@ -53,10 +55,84 @@ fn has_choice(node: &LogicalPlan) -> Result<bool> {
 }
 
 fn is_choice(expr: &Expr, around: &DFSchema) -> bool {
-    let Expr::Case(case) = expr else { return false };
+    let values: Vec<&Expr> = match expr {
+        Expr::Case(case) => case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr).map(AsRef::as_ref).collect(),
+        Expr::ScalarFunction(call) if call.func.name() == "coalesce" && call.args.first().is_some_and(is_fixed) => {
+            call.args.iter().skip(1).collect()
+        }
+        _ => return false,
+    };
     let fails = |node: &LogicalPlan| Ok(node.expressions().iter().any(may_fail));
-    let mut values = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
-    values.any(|value| {
+    values.into_iter().any(|value| {
         expr_has_subquery(value, &|subquery| is_correlated(subquery, around) && subquery.subquery.exists(fails).unwrap_or(true))
+    })
+}
+
+/// Whether it can be looked at once more, before the calls are made, and tells the same then.
+fn is_fixed(expr: &Expr) -> bool {
+    !expr.is_volatile() && !expr_has_subquery(expr, &|_| true)
+}
+
+/// A CASE whose calls are made only for the rows that choose them: a call's values are there before the CASE is looked at. Where each look at a
+/// condition may tell something else, they are made for all rows.
+pub(super) fn in_case(case: Case) -> Result<Transformed<Expr>> {
+    if !case.expr.as_deref().is_none_or(is_fixed) || !case.when_then_expr.iter().all(|(when, _)| is_fixed(when)) {
+        return Ok(Transformed::no(Expr::Case(case)));
+    }
+    let Case { expr: operand, when_then_expr: branches, else_expr } = case;
+    let others: Vec<_> = branches.iter().map(|(when, _)| (when.clone(), Box::new(lit(UNWANTED)))).collect();
+    // `wanted` where this branch is chosen, by the same CASE, which looks no further than this one does.
+    let chosen = |position: usize, wanted: Expr| {
+        let mut when_then_expr = others.clone();
+        let mut otherwise = lit(UNWANTED);
+        match when_then_expr.get_mut(position) {
+            Some((_, then)) => **then = wanted,
+            None => otherwise = wanted,
+        }
+        Expr::Case(Case { expr: operand.clone(), when_then_expr, else_expr: Some(Box::new(otherwise)) })
+    };
+    let mut is_changed = false;
+    let mut when_then_expr = Vec::with_capacity(branches.len());
+    for (position, (when, then)) in branches.into_iter().enumerate() {
+        let then = restricted(*then, &|wanted| chosen(position, wanted))?;
+        is_changed |= then.transformed;
+        when_then_expr.push((when, Box::new(then.data)));
+    }
+    let else_expr = else_expr.map(|value| restricted(*value, &|wanted| chosen(others.len(), wanted))).transpose()?;
+    is_changed |= else_expr.as_ref().is_some_and(|value| value.transformed);
+    let case = Case { expr: operand, when_then_expr, else_expr: else_expr.map(|value| Box::new(value.data)) };
+    Ok(Transformed::new_transformed(Expr::Case(case), is_changed))
+}
+
+/// Likewise a `coalesce`: its calls are made for the rows where its first arguments, as far as they are known before any call, are NULL.
+pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>> {
+    let is_known = |value: &&Expr| is_fixed(value) && !value.exists(|expr| Ok(is_call(expr))).unwrap_or(true);
+    let decided = |value: &Expr| (Box::new(value.clone().is_not_null()), Box::new(lit(UNWANTED)));
+    let decided: Vec<_> = call.args.iter().take_while(is_known).map(decided).collect();
+    let undecided = |wanted: Expr| Expr::Case(Case { expr: None, when_then_expr: decided.clone(), else_expr: Some(Box::new(wanted)) });
+    let mut is_changed = false;
+    if !decided.is_empty() {
+        for value in &mut call.args[decided.len()..] {
+            let later = restricted(std::mem::take(value), &undecided)?;
+            is_changed |= later.transformed;
+            *value = later.data;
+        }
+    }
+    Ok(Transformed::new_transformed(Expr::ScalarFunction(call), is_changed))
+}
+
+fn is_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(function) if function.func.name() == CALL)
+}
+
+/// A value whose calls are made for fewer rows: `narrowed` says for which, given for which they were made so far.
+fn restricted(value: Expr, narrowed: &dyn Fn(Expr) -> Expr) -> Result<Transformed<Expr>> {
+    value.transform_up(|expr| match expr {
+        Expr::ScalarFunction(mut function) if function.func.name() == CALL => {
+            let wanted = std::mem::replace(&mut function.args[0], lit(WANTED));
+            function.args[0] = narrowed(wanted);
+            Ok(Transformed::yes(Expr::ScalarFunction(function)))
+        }
+        other => Ok(Transformed::no(other)),
     })
 }

@@ -19,10 +19,10 @@ use datafusion::common::{Column, DFSchemaRef, JoinType, Result, ScalarValue, Tab
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
 use datafusion::functions::core::expr_fn::get_field;
-use datafusion::logical_expr::expr::{Case, Exists, InSubquery, ScalarFunction};
+use datafusion::logical_expr::expr::{Exists, InSubquery, ScalarFunction};
 use datafusion::logical_expr::logical_plan::{Join, Subquery, SubqueryAlias};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder};
 use datafusion::optimizer::Optimizer;
 use datafusion::optimizer::rewrite_set_comparison::RewriteSetComparison;
 use datafusion::physical_plan::ExecutionPlan;
@@ -32,7 +32,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewritten, subquery_of, with_plan};
-use crate::planner::subquery_call::{CALL, Kind, UNWANTED, WANTED, call};
+use crate::planner::subquery_call::{CALL, Kind, call};
 use crate::planner::{
     chosen_subqueries, compared_constants, constant_types, infinite_parts, interval_keys, joins_by_row, nested_calls, not_decorrelated,
     refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values, window_distances, window_keys,
@@ -409,51 +409,10 @@ pub(crate) fn as_call(expr: Expr, state: &State) -> Result<Transformed<Expr>> {
             let outer = outer_references(&subquery.subquery)?;
             Transformed::yes(call(Kind::In { negated }, &subquery, Some(*expr), outer, state))
         }
-        Expr::Case(case) => where_chosen(case)?,
+        Expr::Case(case) => chosen_subqueries::in_case(case)?,
+        Expr::ScalarFunction(call) if call.func.name() == "coalesce" => chosen_subqueries::in_coalesce(call)?,
         other => Transformed::no(other),
     })
-}
-
-/// A CASE whose calls are made only for the rows that choose them: a call's values are there before the CASE is looked at. Where each look at a
-/// condition may tell something else, they are made for all rows.
-fn where_chosen(case: Case) -> Result<Transformed<Expr>> {
-    let is_fixed = |expr: &Expr| !expr.is_volatile() && !expr_has_subquery(expr, &|_| true);
-    if !case.expr.as_deref().is_none_or(is_fixed) || !case.when_then_expr.iter().all(|(when, _)| is_fixed(when)) {
-        return Ok(Transformed::no(Expr::Case(case)));
-    }
-    let Case { expr: operand, when_then_expr: branches, else_expr } = case;
-    let others: Vec<_> = branches.iter().map(|(when, _)| (when.clone(), Box::new(lit(UNWANTED)))).collect();
-    // `wanted` where this branch is chosen, by the same CASE, which looks no further than this one does.
-    let chosen = |position: usize, wanted: Expr| {
-        let mut when_then_expr = others.clone();
-        let mut otherwise = lit(UNWANTED);
-        match when_then_expr.get_mut(position) {
-            Some((_, then)) => **then = wanted,
-            None => otherwise = wanted,
-        }
-        Expr::Case(Case { expr: operand.clone(), when_then_expr, else_expr: Some(Box::new(otherwise)) })
-    };
-    let restricted = |position: usize, value: Expr| {
-        value.transform_up(|expr| match expr {
-            Expr::ScalarFunction(mut function) if function.func.name() == CALL => {
-                let wanted = std::mem::replace(&mut function.args[0], lit(WANTED));
-                function.args[0] = chosen(position, wanted);
-                Ok(Transformed::yes(Expr::ScalarFunction(function)))
-            }
-            other => Ok(Transformed::no(other)),
-        })
-    };
-    let mut is_changed = false;
-    let mut when_then_expr = Vec::with_capacity(branches.len());
-    for (position, (when, then)) in branches.into_iter().enumerate() {
-        let then = restricted(position, *then)?;
-        is_changed |= then.transformed;
-        when_then_expr.push((when, Box::new(then.data)));
-    }
-    let else_expr = else_expr.map(|value| restricted(others.len(), *value)).transpose()?;
-    is_changed |= else_expr.as_ref().is_some_and(|value| value.transformed);
-    let case = Case { expr: operand, when_then_expr, else_expr: else_expr.map(|value| Box::new(value.data)) };
-    Ok(Transformed::new_transformed(Expr::Case(case), is_changed))
 }
 
 pub(super) fn holds(schemas: &[DFSchemaRef], column: &Column) -> bool {
