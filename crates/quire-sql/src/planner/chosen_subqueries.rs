@@ -12,7 +12,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::expr_has_subquery;
 use crate::planner::not_decorrelated::is_correlated;
-use crate::planner::per_row_subqueries::{State, as_call, calls_below};
+use crate::planner::per_row_subqueries::{State, as_call, calls_below, is_call};
 use crate::planner::subquery_call::{CALL, UNWANTED, WANTED};
 
 /// The plan, whose types are resolved, with calls for the subqueries of such a choice.
@@ -119,10 +119,6 @@ pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>>
         }
     }
     Ok(Transformed::new_transformed(Expr::ScalarFunction(call), is_changed))
-}
-
-fn is_call(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(function) if function.func.name() == CALL)
 }
 
 /// A value whose calls are made for fewer rows: `narrowed` says for which, given for which they were made so far.

@@ -121,13 +121,15 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
         .into_iter()
         .partition(|condition| condition.exists(|expr| Ok(is_call(expr))).unwrap_or(false));
     let Some(called) = conjunction(called) else { return Ok(LogicalPlan::Filter(filter)) };
+    // Those of a filter below may still be there.
+    let taken = filter.input.schema().fields().iter().filter_map(|field| field.name().strip_prefix(CALLED)?.parse::<usize>().ok());
+    let first = taken.map(|number| number + 1).fold(filter.input.schema().fields().len(), usize::max);
     let mut calls: Vec<Expr> = vec![];
     let predicate = called.transform_down(|expr| {
         if !is_call(&expr) {
             return Ok(Transformed::no(expr));
         }
-        // Those of a filter below may still be there.
-        let name = format!("{CALLED}{}", filter.input.schema().fields().len() + calls.len());
+        let name = format!("{CALLED}{}", first + calls.len());
         calls.push(expr.alias(name.as_str()));
         Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name))))
     })?;
