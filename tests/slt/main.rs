@@ -165,6 +165,7 @@ files! {
     select_namesakes,
     select_nothing_found,
     select_orders,
+    select_orders_of_ties,
     select_outer_relations,
     select_outer_values,
     select_parenthesized,

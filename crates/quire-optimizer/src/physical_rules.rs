@@ -2,6 +2,7 @@
 
 mod known_order;
 mod limited_groups;
+mod merge_keys;
 mod unsupported_plans;
 mod written_order;
 
@@ -98,17 +99,17 @@ impl PhysicalOptimizerRule for OfFilters {
 }
 
 /// DataFusion's rule that puts sorts where an order is required, and leaves them out where they are not needed; for OFFSETs and limits, see
-/// [`barrier`].
+/// [`barrier`], and for merges [`merge_keys`].
 #[derive(Debug)]
 struct OverOffsets(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
 impl PhysicalOptimizerRule for OverOffsets {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let ordered = barrier::before_offsets(plan.clone(), |plan| self.0.optimize(plan, config))?;
-        match barrier::limits_below(&ordered) > barrier::limits_below(&plan) {
-            true => barrier::before_limits(plan, |plan| self.0.optimize(plan, config)),
-            false => Ok(ordered),
-        }
+        merge_keys::completed(match barrier::limits_below(&ordered) > barrier::limits_below(&plan) {
+            true => barrier::before_limits(plan, |plan| self.0.optimize(plan, config))?,
+            false => ordered,
+        })
     }
 
     fn name(&self) -> &str {

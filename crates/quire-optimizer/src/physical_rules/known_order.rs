@@ -1,6 +1,6 @@
 //! Hides what DataFusion takes for known of the order of an operator's rows, and is not so.
 //!
-//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Seven times they are wrong:
+//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Eight times they are wrong:
 //!
 //! - A column that is constant in an input of an outer join counts as constant in what the join gives, where it may also be NULL.
 //! - Of a window whose frame has a moving start (`count(*) OVER (ROWS 2 PRECEDING)`), rows count as sorted by the aggregate.
@@ -14,15 +14,17 @@
 //!   lacks.
 //! - Behind a sort with a limit, rows count as sorted by what is computed of its keys (`j <= 1`), until later rules have moved the limit. A window
 //!   whose partitions go by that then fails as it starts.
+//! - What is grouped by is a key of the groups, by the places of its columns. Behind a projection or another grouping, whatever has come to those
+//!   places counts as the key (`SELECT rank() OVER (…), g … GROUP BY g`), and rows that are sorted by it as sorted by anything after it.
 //!
-//! Such an input of a join, union, grouping or window, such a window and such a filter get an operator above them of which less is known. It stays in the
+//! Such an input of a join, union, grouping, projection or window, such a window and such a filter get an operator above them of which less is known. It stays in the
 //! plan, since other operators decide by what they know of their input whenever they are made anew.
 
 use std::fmt;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::common::{JoinType, Result};
+use datafusion::common::{Constraint, JoinType, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Operator, SetMonotonicity};
@@ -38,6 +40,7 @@ use datafusion::physical_plan::filter_pushdown::{FilterDescription, FilterPushdo
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowExpr};
 use datafusion::physical_plan::{
@@ -51,11 +54,11 @@ pub(super) struct KnownOrder;
 
 impl PhysicalOptimizerRule for KnownOrder {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let needs_order = plan.exists(|node| Ok(node.required_input_ordering().iter().any(Option::is_some)))?;
-        if !plan.exists(|node| Ok(to_hide(node, needs_order).iter().any(Option::is_some) || sliding(node).is_some()))? {
+        let orders = Orders::of(&plan)?;
+        if !plan.exists(|node| Ok(to_hide(node, orders).iter().any(Option::is_some) || sliding(node).is_some()))? {
             return Ok(plan);
         }
-        plan.transform_up(|node| hidden(node, needs_order)).data()
+        plan.transform_up(|node| hidden(node, orders)).data()
     }
 
     fn name(&self) -> &str {
@@ -107,11 +110,11 @@ fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 /// The node with less known of it, or of its inputs. These have been looked at before.
-fn hidden(node: Arc<dyn ExecutionPlan>, needs_order: bool) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     if let Some(columns) = sliding(&node) {
         return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::From(columns))?) as Arc<dyn ExecutionPlan>));
     }
-    let inputs = node.children().into_iter().zip(to_hide(&node, needs_order));
+    let inputs = node.children().into_iter().zip(to_hide(&node, orders));
     let hidden: Vec<Option<Hidden>> = inputs.map(|(input, hidden)| known_of(input, hidden)).collect();
     if hidden.iter().all(Option::is_none) {
         return Ok(Transformed::no(node));
@@ -131,9 +134,9 @@ fn known_of(input: &Arc<dyn ExecutionPlan>, hidden: Option<Hidden>) -> Option<Hi
     hidden.filter(|hidden| hidden.is_known(input.equivalence_properties()))
 }
 
-/// For each input of a union, a join, a window or grouping sets: what is not to be known of it. Nothing of another node. An outer join may give NULLs
+/// For each input of a union, a join, a window, a grouping or a projection: what is not to be known of it. Nothing of another node. An outer join may give NULLs
 /// instead of an input's rows.
-fn to_hide(node: &Arc<dyn ExecutionPlan>, needs_order: bool) -> Vec<Option<Hidden>> {
+fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>> {
     let join_type = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         *join.join_type()
     } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
@@ -143,14 +146,17 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, needs_order: bool) -> Vec<Option<Hidde
     } else if let Some(union) = node.downcast_ref::<UnionExec>() {
         return vec![Some(Hidden::Equalities); union.inputs().len()];
     } else if let Some(groups) = node.downcast_ref::<AggregateExec>() {
-        return vec![groups.group_expr().has_grouping_set().then_some(Hidden::All)];
+        let keys = groups.group_expr().expr().iter().map(|(key, _)| key);
+        return vec![groups.group_expr().has_grouping_set().then_some(Hidden::All).or_else(|| moved_keys(groups.input(), keys, orders))];
+    } else if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
+        return vec![moved_keys(projection.input(), projection.expr().iter().map(|column| &column.expr), orders)];
     } else if let Some((functions, input)) = window_of(node) {
         let has_partitions = functions.iter().any(|function| !function.partition_by().is_empty());
         return vec![(has_partitions && is_limited(input)).then_some(Hidden::All)];
     } else {
         return vec![];
     };
-    let ordered = needs_order.then_some(Hidden::Constants);
+    let ordered = orders.are_required.then_some(Hidden::Constants);
     match join_type {
         JoinType::Inner => vec![None, ordered],
         JoinType::Left => vec![None, Some(Hidden::Constants)],
@@ -158,6 +164,46 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, needs_order: bool) -> Vec<Option<Hidde
         JoinType::Full => vec![Some(Hidden::Constants), Some(Hidden::Constants)],
         _ => vec![],
     }
+}
+
+/// What a plan has to do with orders.
+#[derive(Clone, Copy)]
+struct Orders {
+    /// Whether an operator needs its input sorted.
+    are_required: bool,
+    /// Such operators, sorts and windows.
+    operators: usize,
+}
+
+impl Orders {
+    fn of(plan: &Arc<dyn ExecutionPlan>) -> Result<Orders> {
+        let mut orders = Orders { are_required: false, operators: 0 };
+        plan.apply(|node| {
+            let is_required = node.required_input_ordering().iter().any(Option::is_some);
+            orders.are_required |= is_required;
+            orders.operators += usize::from(is_required || node.is::<SortExec>() || window_of(node).is_some());
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(orders)
+    }
+}
+
+/// An input's keys, if `columns` have something else in one of their places. They mislead only where one order is known and another is wanted.
+fn moved_keys<'a>(
+    input: &Arc<dyn ExecutionPlan>,
+    columns: impl Iterator<Item = &'a Arc<dyn PhysicalExpr>>,
+    orders: Orders,
+) -> Option<Hidden> {
+    let known = input.equivalence_properties();
+    if orders.operators + usize::from(input.output_ordering().is_some()) < 2 {
+        return None;
+    }
+    let is_key =
+        |place: usize| known.constraints().iter().any(|(Constraint::PrimaryKey(key) | Constraint::Unique(key))| key.contains(&place));
+    let mut in_their_places = columns.enumerate().filter(|(place, _)| is_key(*place));
+    in_their_places
+        .any(|(place, column)| column.downcast_ref::<Column>().is_none_or(|column| column.index() != place))
+        .then_some(Hidden::Keys)
 }
 
 type Functions = [Arc<dyn WindowExpr>];
@@ -194,6 +240,8 @@ enum Hidden {
     Equalities,
     /// In what order columns are, from this one on.
     From(usize),
+    /// Which columns tell a row.
+    Keys,
     All,
 }
 
@@ -204,14 +252,17 @@ impl Hidden {
             Hidden::Constants => !known.constants().is_empty(),
             Hidden::Equalities => known.eq_group().iter().any(|class| class.len() > 1 && !is_constant(known, class)),
             Hidden::From(_) => true,
-            Hidden::All => known.eq_group().iter().next().is_some() || known.oeq_class().iter().next().is_some(),
+            Hidden::Keys => !known.constraints().is_empty(),
+            Hidden::All => {
+                known.eq_group().iter().next().is_some() || known.oeq_class().iter().next().is_some() || Hidden::Keys.is_known(known)
+            }
         }
     }
 
-    /// What is known of the rows besides.
+    /// What is known of the rows besides; never their keys.
     fn rest(self, known: &EquivalenceProperties) -> Result<EquivalenceProperties> {
         let is_known = |sorted: &PhysicalSortExpr| match self {
-            Hidden::Constants | Hidden::Equalities => true,
+            Hidden::Constants | Hidden::Equalities | Hidden::Keys => true,
             Hidden::All => false,
             Hidden::From(first) => collect_columns(&sorted.expr).iter().all(|column| column.index() < first),
         };
@@ -221,7 +272,7 @@ impl Hidden {
         let kept = known.eq_group().iter().filter(|class| match self {
             Hidden::Constants => !is_constant(known, class),
             Hidden::Equalities => is_constant(known, class),
-            Hidden::From(_) => true,
+            Hidden::From(_) | Hidden::Keys => true,
             Hidden::All => false,
         });
         rest.add_equivalence_group(EquivalenceGroup::new(kept.cloned()))?;
@@ -278,9 +329,9 @@ impl ExecutionPlan for LessKnownExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// It does, but a sort that is to be below would be left out there.
+    /// It does, but a sort that is to be below would be left out there. Not for keys, which hold below; and those may be hidden above a query's own sort.
     fn maintains_input_order(&self) -> Vec<bool> {
-        vec![false]
+        vec![matches!(self.hidden, Hidden::Keys)]
     }
 
     crate::gives_every_row!();

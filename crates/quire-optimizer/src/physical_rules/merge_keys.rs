@@ -1,0 +1,28 @@
+//! Sorted partitions are merged by all that they are sorted by.
+//!
+//! DataFusion 55.2 (`SortPreservingMergeExec`) takes what a merge gives for sorted as each partition is, also where it merges by the first of
+//! those keys only. So of `(… ORDER BY a LIMIT 10) ORDER BY a, b` it sorts the partitions by both, merges by `a`, and sorts no more.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use quire_walk::Walk;
+
+/// A plan whose orders are enforced, with such merges.
+pub(super) fn completed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    plan.transform_up(|node| Ok(by_all_keys(node.as_ref()).map_or_else(|| Transformed::no(node), Transformed::yes))).data()
+}
+
+/// `None` for other operators, and for a merge that has them.
+fn by_all_keys(node: &dyn ExecutionPlan) -> Option<Arc<dyn ExecutionPlan>> {
+    let merge = node.downcast_ref::<SortPreservingMergeExec>()?;
+    let known = merge.input().equivalence_properties();
+    let begins_with = |order: &LexOrdering, start: &LexOrdering| known.requirements_compatible(order.clone().into(), start.clone().into());
+    let longer = known.oeq_class().iter().filter(|order| begins_with(order, merge.expr()) && !begins_with(merge.expr(), order));
+    let keys = longer.max_by_key(|order| order.len())?;
+    Some(Arc::new(SortPreservingMergeExec::new(keys.clone(), merge.input().clone()).with_fetch(node.fetch())))
+}
