@@ -72,7 +72,7 @@ async fn is_certain(servers: &mut Servers, case: &Case, found: &Judgement) -> bo
 impl Case {
     fn reading(&self, statement: &Statement) -> Reading {
         match statement {
-            Statement::Query(query) => Reading { ordered: query.is_ordered(), errors: self.errors },
+            Statement::Query(query) => Reading { ordered: query.is_ordered() && !query.leaves_ties(), errors: self.errors },
             _ => Reading { ordered: false, errors: true },
         }
     }

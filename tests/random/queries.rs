@@ -3,7 +3,7 @@
 use crate::expressions::{Level, Maker, Source, columns};
 use crate::forms;
 use crate::statements::Statement;
-use crate::tree::{Body, By, Call, Distinct, Expr, From, Item, Order, Query, Select, Sets, Type, Visitor, With};
+use crate::tree::{ALL_ROWS, Body, By, Call, Distinct, Expr, From, Item, Order, Query, Select, Sets, Type, Visitor, With};
 
 /// Rows that a query looks at may be so many, those of the queries around it multiplied: more takes seconds.
 pub(crate) const ROWS_MAX: u64 = 100_000;
@@ -49,7 +49,25 @@ impl Maker<'_> {
         if query.order.is_none() && self.random.chance(30) {
             query.order = Some(self.order(query.width(), vec![]));
         }
-        query
+        if query.order.is_none() && self.random.chance(10) { self.sorted_again(query) } else { query }
+    }
+
+    /// Rows that are sorted by one column, and then by that and the others: the first sort does not do for the second.
+    fn sorted_again(&mut self, mut query: Query) -> Query {
+        let column = self.random.between(0, query.width() as u64 - 1) as usize;
+        let keys = vec![(By::Position(column), *self.random.pick(forms::DIRECTIONS))];
+        query.order = Some(Order { keys: keys.clone(), limit: Some(ALL_ROWS), offset: None });
+        let types = query.types();
+        let select = self.all_of(query, &types);
+        Query { order: Some(Order { keys, limit: None, offset: None }), ..Query::new(Body::Select(Box::new(select))) }
+    }
+
+    /// All columns of a query, which have these types.
+    fn all_of(&mut self, query: Query, types: &[Type]) -> Select {
+        let (alias, names) = (self.name("q"), (0..types.len()).map(|number| format!("c{number}")).collect::<Vec<_>>());
+        let items = names.iter().zip(types).map(|(name, ty)| Expr::Column { of: alias.clone(), name: name.clone(), ty: *ty });
+        let items: Vec<Expr> = items.collect();
+        Select::new(items, [From::Query { query: Box::new(query), alias, columns: names, lateral: false }])
     }
 
     /// A query with columns of these types, or of any.
@@ -109,10 +127,7 @@ impl Maker<'_> {
         let union = |one, other| Query::new(Body::Set { operator: "UNION ALL", sides: Box::new((one, other)) });
         let twice = union(part.clone(), part.clone());
         let all = if self.random.chance(50) { union(twice, part) } else { twice };
-        let (alias, names) = (self.name("q"), (0..types.len()).map(|number| format!("c{number}")).collect::<Vec<_>>());
-        let items = names.iter().zip(&types).map(|(name, ty)| Expr::Column { of: alias.clone(), name: name.clone(), ty: *ty });
-        let items: Vec<Expr> = items.collect();
-        let mut select = Select::new(items, [From::Query { query: Box::new(all), alias, columns: names, lateral: false }]);
+        let mut select = self.all_of(all, &types);
         select.distinct = Distinct::Yes;
         let order = self.order(types.len(), vec![]);
         Query { order: Some(order), ..Query::new(Body::Select(Box::new(select))) }

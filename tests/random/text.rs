@@ -105,7 +105,9 @@ impl Query {
                 By::Position(_) => {}
             }
         }
-        keys.extend((0..self.width()).filter(|number| !named.contains(number)).map(|number| (number + 1).to_string()));
+        if keys.is_empty() || !self.leaves_ties() {
+            keys.extend((0..self.width()).filter(|number| !named.contains(number)).map(|number| (number + 1).to_string()));
+        }
         keys
     }
 }

@@ -134,7 +134,10 @@ pub(crate) enum Body {
     },
 }
 
-/// What is left out of `keys` is added behind them, so the order is total up to equal rows.
+/// A limit that no query reaches: it keeps a subquery's sort in the plan, and no row out of it.
+pub(crate) const ALL_ROWS: u64 = 10_000_000;
+
+/// What is left out of `keys` is added behind them, so the order is total up to equal rows; but see [`Query::leaves_ties`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Order {
     pub(crate) keys: Vec<(By, Direction)>,
@@ -285,7 +288,13 @@ impl Query {
         }
     }
 
-    /// Whether its rows come in one order only.
+    /// Whether it is sorted by its keys alone. It gives all its rows then, so they do not depend on the order of ties.
+    pub(crate) fn leaves_ties(&self) -> bool {
+        matches!(self.order, Some(Order { limit: Some(ALL_ROWS), offset: None, .. }))
+            && !matches!(&self.body, Body::Select(select) if matches!(select.distinct, Distinct::On(_)))
+    }
+
+    /// Whether it has an ORDER BY.
     pub(crate) fn is_ordered(&self) -> bool {
         self.order.is_some() || matches!(&self.body, Body::Select(select) if matches!(select.distinct, Distinct::On(_)))
     }
