@@ -33,10 +33,11 @@ impl Budget {
         budget
     }
 
-    /// Brings the room for pages to what queries leave, in whole steps.
+    /// Brings the room for pages to what queries leave, in whole steps. The first step is always theirs: to change its size the cache starts
+    /// a thread for each shard and waits for them, which must not happen twice for every small query.
     fn fit(&self) {
         let step = (self.limit / STEP).max(1);
-        let left = self.limit.saturating_sub(self.queries.reserved()) / step * step;
+        let left = self.limit.saturating_sub(self.queries.reserved().max(1)) / step * step;
         let room = left.clamp(self.pages_max.min(self.limit / PAGES_MIN), self.pages_max);
         let mut pages = self.pages.lock();
         if *pages != room {

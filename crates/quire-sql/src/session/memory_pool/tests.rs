@@ -75,7 +75,7 @@ impl Shared {
 #[tokio::test]
 async fn pages_have_what_queries_leave_in_whole_steps() {
     let shared = shared(LIMIT).await;
-    assert_eq!(shared.room(), 64);
+    assert_eq!(shared.room(), 63);
     let (one, other) = (shared.query(), shared.query());
     one.try_grow(10 * MIB).unwrap();
     assert_eq!(shared.room(), 54);
@@ -85,6 +85,16 @@ async fn pages_have_what_queries_leave_in_whole_steps() {
     assert_eq!(shared.room(), 33);
     one.shrink(5 * MIB);
     assert_eq!((shared.room(), shared.pool.reserved()), (38, 25 * MIB + MIB / 2));
+}
+
+#[tokio::test]
+async fn a_small_query_leaves_the_size_of_the_cache_alone() {
+    let shared = shared(LIMIT).await;
+    let (idle, query) = (shared.room(), shared.query());
+    query.try_grow(MIB).unwrap();
+    assert_eq!(shared.room(), idle);
+    query.try_grow(1).unwrap();
+    assert_eq!(shared.room(), idle - 1);
 }
 
 #[tokio::test]
@@ -134,7 +144,7 @@ async fn a_query_that_ends_gives_its_memory_back() {
         query.try_grow(55 * MIB).unwrap();
         assert_eq!(shared.room(), 9);
         drop(query);
-        assert_eq!((shared.room(), shared.pool.reserved()), (64, 0));
+        assert_eq!((shared.room(), shared.pool.reserved()), (63, 0));
     }
     read(&shared.cache, 40 * MIB / PAGE).await;
     assert!(shared.cache.memory_bytes() as usize > 30 * MIB, "pages do not come back");
