@@ -181,6 +181,7 @@ files! {
     select_varying_values,
     select_windows,
     select_windows_in_order,
+    select_windows_reading_on,
     self_joins,
     sequences,
     series,

@@ -2,6 +2,7 @@
 
 mod known_order;
 mod limited_groups;
+mod limited_windows;
 mod merge_keys;
 mod unsupported_plans;
 mod written_order;
@@ -24,6 +25,7 @@ use crate::shared_subplans::{SameLeaf, SharedSubplans};
 pub use known_order::is_less_known;
 use known_order::{KnownConstants, KnownOrder};
 use limited_groups::LimitedGroups;
+use limited_windows::LimitedWindows;
 use unsupported_plans::Refused;
 use written_order::WrittenOrder;
 
@@ -56,6 +58,8 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     rules[place] = Arc::new(OfFilters(rules[place].clone()));
     let place = rules.iter().position(is("LimitAggregation")).expect("DataFusion has this rule, when requirements are enforced");
     rules[place] = Arc::new(LimitedGroups);
+    let place = rules.iter().position(is("LimitPushPastWindows")).expect("DataFusion has this rule, behind that one");
+    rules[place] = Arc::new(LimitedWindows(rules[place].clone()));
     let place = rules.iter().position(is("SanityCheckPlan")).expect("DataFusion has this rule, last");
     rules[place] = Arc::new(WrittenOrder);
     // Plans have their shape by then, and dynamic filters are not yet in the scans: later, two parts alike would differ by what the

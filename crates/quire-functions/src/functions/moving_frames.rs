@@ -90,9 +90,11 @@ impl AggregateUDFImpl for Moving {
         self.function.order_sensitivity()
     }
 
+    /// To spare a sort the planner gives a window its rows from the last to the first. `array_agg` and `string_agg` turn their values around only
+    /// where they have an ORDER BY of their own, so a window's would be backwards.
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
-            ReversedUDAF::Reversed(function) => ReversedUDAF::Reversed(over_frames(function)),
+            ReversedUDAF::Reversed(_) => ReversedUDAF::NotSupported,
             other => other,
         }
     }
