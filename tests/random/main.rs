@@ -6,7 +6,8 @@
 //!     QUIRE_RANDOM_GAPS=1      also those that run into defects which `known` lists
 //!
 //! Without them, a short run of fixed seeds. There are three tests: queries over many rows, sequences that change rows, and expressions
-//! over the ends of what types hold, whose errors count too. A fourth, `every_type`, draws nothing: it has fixed statements for all types.
+//! over the ends of what types hold, whose errors count too. Two more stand by themselves: `stacks` puts sorts, limits and windows above each
+//! other, and `every_type` has fixed statements for all types.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
@@ -30,6 +31,7 @@ mod sending;
 mod servers;
 mod shrink;
 mod sources;
+mod stacks;
 mod statements;
 mod tables;
 mod text;
@@ -87,29 +89,52 @@ async fn every_type() -> Result<()> {
     every_type::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none()).await
 }
 
-/// Runs so many statements, unless told otherwise.
-async fn run(family: Family, count: u64) -> Result<()> {
-    let (seed, given, seconds) = (number("QUIRE_SEED")?, number("QUIRE_RANDOM_COUNT")?, number("QUIRE_RANDOM_SECONDS")?);
-    // The short run is the same each time and tells only what fails it; a long one looks where nobody has looked yet.
-    let short = seed.or(given).or(seconds).is_none();
-    let new = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), "a new seed") % 1_000_000_000;
-    let first = seed.unwrap_or_else(|| if short { 1 } else { new() });
-    let mut time = JoinSet::new();
-    if let Some(seconds) = seconds {
-        time.spawn(tokio::time::sleep(Duration::from_secs(seconds)));
+#[tokio::test]
+async fn stacks() -> Result<()> {
+    stacks::run(Length::of(1000)?).await
+}
+
+/// Where a run begins and ends.
+struct Length {
+    first_seed: u64,
+    /// The short run is the same each time and tells only what fails it; a long one looks where nobody has looked yet.
+    is_short: bool,
+    cases: u64,
+    time: JoinSet<()>,
+}
+
+impl Length {
+    /// So many cases, unless told otherwise.
+    fn of(cases: u64) -> Result<Length> {
+        let (seed, given, seconds) = (number("QUIRE_SEED")?, number("QUIRE_RANDOM_COUNT")?, number("QUIRE_RANDOM_SECONDS")?);
+        let is_short = seed.or(given).or(seconds).is_none();
+        let new = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), "a new seed") % 1_000_000_000;
+        let first_seed = seed.unwrap_or_else(|| if is_short { 1 } else { new() });
+        let mut time = JoinSet::new();
+        if let Some(seconds) = seconds {
+            time.spawn(tokio::time::sleep(Duration::from_secs(seconds)));
+        }
+        Ok(Length { first_seed, is_short, cases: given.unwrap_or(if seconds.is_some() { u64::MAX } else { cases }), time })
     }
-    let count = given.unwrap_or(if seconds.is_some() { u64::MAX } else { count });
+
+    fn is_over(&mut self, cases: u64) -> bool {
+        cases >= self.cases || self.time.try_join_next().is_some()
+    }
+}
+
+async fn run(family: Family, cases: u64) -> Result<()> {
+    let mut length = Length::of(cases)?;
     // Rows are sealed while the statements go on: the first ones read the delta, the others segments.
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
     let mut servers = Servers::start(quire.start().await?).await?;
-    let mut findings = Findings::new(number("QUIRE_RANDOM_GAPS")?.is_some(), if short { BAD } else { Kind::NotSupported });
-    for seed in first.. {
+    let mut findings = Findings::new(number("QUIRE_RANDOM_GAPS")?.is_some(), if length.is_short { BAD } else { Kind::NotSupported });
+    for seed in length.first_seed.. {
         let tables = family.tables(seed);
         servers.load(&tables).await?;
         for number in 1..=ROUND {
             let repeat = format!("FAMILY={} SEED={seed} COUNT={number}", family.name());
             findings.try_one(&mut servers, &tables, &family.case(seed, number, &tables), &repeat).await?;
-            if findings.cases >= count || time.try_join_next().is_some() {
+            if length.is_over(findings.cases) {
                 println!("{}", findings.summary());
                 ensure!(!findings.are_bad(), "answers are wrong");
                 return Ok(());
