@@ -8,7 +8,7 @@ use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s};
 use super::native::{Call, sql_error};
-use super::overloads::{Function, Gives, Kind, each1, form, variadic};
+use super::overloads::{Function, Gives, Kind, each1, each3, form, variadic};
 use super::regexp::{substring_by_pattern, substring_by_similar};
 use super::result_limits::{self, Growing, Room};
 use super::{bits, geometry, text_search};
@@ -18,7 +18,7 @@ use crate::{SqlError, quoted, values};
 use Kind::{Any, Bits, Bytea, Int4, Int8, Text};
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    [lengths(), substrings(), quotes(), joins()].into_iter().flatten().collect()
+    [lengths(), substrings(), vec![split_part()], quotes(), joins()].into_iter().flatten().collect()
 }
 
 /// A `char(n)` with the blanks that fill up its length.
@@ -131,6 +131,24 @@ fn bytes_part(call: &Call) -> Result<ArrayRef> {
         let from = skip.min(bytes.len());
         Ok(Some(bytes[from..from.saturating_add(take).min(bytes.len())].to_vec()))
     }))
+}
+
+/// The field at a place from 1, or from -1 at the end. Separators are found from the start in either case.
+fn field<'t>(text: &'t str, separator: &str, place: i64) -> Row<&'t str> {
+    if place == 0 {
+        return Err(SqlError::new("22023", "field position must not be zero"));
+    }
+    let distance = usize::try_from(place.unsigned_abs()).unwrap_or(usize::MAX);
+    if separator.is_empty() {
+        return Ok(Some(if distance == 1 { text } else { "" }));
+    }
+    let before = if place > 0 { Some(distance - 1) } else { text.split(separator).count().checked_sub(distance) };
+    Ok(Some(before.and_then(|before| text.split(separator).nth(before)).unwrap_or("")))
+}
+
+fn split_part() -> ScalarUDF {
+    let fields = |call: &Call| call.texts(each3(call.text(0), call.text(1), call.int8(2), field));
+    Function::udf("split_part", vec![form(&[Text, Text, Int8], Gives::Is(Text), fields)])
 }
 
 fn substrings() -> Vec<ScalarUDF> {

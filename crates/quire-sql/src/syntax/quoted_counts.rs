@@ -12,7 +12,6 @@ pub(super) fn unquote(expr: &mut Expr) {
     let at = match name.0.last().and_then(|part| part.as_ident()).map(fold).as_deref() {
         Some("ntile") => 0,
         Some("left" | "right" | "lag" | "lead" | "nth_value") => 1,
-        Some("split_part") => 2,
         _ => return,
     };
     if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(count))) = list.args.get_mut(at)

@@ -166,13 +166,13 @@ fn offset(text: &str) -> Option<i64> {
     fits.then_some(sign * (hours * 3600 + minutes * 60 + seconds))
 }
 
-/// `EST5`, `<+03>-3`: an offset that counts west, behind a name of three letters or more. Rules for summer are not taken.
+/// `EST5`, `<+03>-3`: an offset that counts west, behind a name. Rules for summer are not taken.
 fn posix(text: &str) -> Option<Zone> {
     let rest = match text.strip_prefix('<') {
         Some(quoted) => quoted.split_once('>')?.1,
         None => {
             let rest = text.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-            (text.len() - rest.len() >= 3).then_some(rest)?
+            (rest.len() < text.len()).then_some(rest)?
         }
     };
     offset(rest).map(|west| Zone::East(-west))
