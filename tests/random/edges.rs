@@ -184,6 +184,7 @@ const BIGINT: Forms = &[
 const NUMERIC: Forms = &[
     "({numeric} * {numeric})",
     "({numeric} / {numeric})",
+    "round({numeric}, length({text}) % 4)",
     "({numeric} % {numeric})",
     "round({numeric}, {few})",
     "round({numeric})",

@@ -29,6 +29,12 @@ pub(super) fn udfs() -> [ScalarUDF; 5] {
     ]
 }
 
+/// The quotient of two numerics that are literals: it has the digits that Postgres gives these very values. Any other keeps its type when the
+/// optimizer makes literals of its operands.
+pub fn quotient_of_literals() -> ScalarUDF {
+    Native::udf("quire_divide", coerce, literal_quotient_type, divide)
+}
+
 /// The type that two numbers meet at.
 pub fn common(left: &DataType, right: &DataType) -> Option<DataType> {
     let number = |ty: &DataType| is_int(ty) || is_decimal(ty) || is_float(ty) || *ty == DataType::Null;
@@ -117,6 +123,13 @@ fn product_type(args: &ReturnFieldArgs) -> Result<arrow::datatypes::Field> {
 }
 
 fn quotient_type(args: &ReturnFieldArgs) -> Result<arrow::datatypes::Field> {
+    match scales(args) {
+        Some((left, right)) => plain(DataType::Decimal128(38, QUOTIENT_SCALE.max(left).max(right))),
+        None => returns(args),
+    }
+}
+
+fn literal_quotient_type(args: &ReturnFieldArgs) -> Result<arrow::datatypes::Field> {
     match scales(args) {
         Some((left, right)) => {
             let known = constant(args.scalar_arguments[0]).zip(constant(args.scalar_arguments[1]));

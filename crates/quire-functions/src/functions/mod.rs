@@ -1,12 +1,13 @@
 //! Functions of our own: those of Postgres that the planner lacks and that depend on nothing but their arguments.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_aggregate::bool_and_or::bool_and_udaf;
-use datafusion::logical_expr::{AggregateUDF, ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{AggregateUDF, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
 
 mod call_name;
@@ -25,7 +26,7 @@ mod canonical;
 pub use canonical::{CANONICAL, as_compared, canonical, canonical_array, has_twin_parts, has_twins, shows_digits};
 
 mod arithmetic;
-pub use arithmetic::common;
+pub use arithmetic::{common, quotient_of_literals};
 
 mod exact;
 pub use exact::{equal_to, exact, exact_array, exact_key, is_exact};
@@ -252,8 +253,16 @@ pub fn is_ours(name: &str) -> bool {
     NAMES.get_or_init(|| named().iter().map(|f| f.name().to_string()).collect()).contains(name)
 }
 
+/// A call of one of the functions that operators are planned as. They are made once: that takes as long as planning a small query.
+pub fn operator_call(name: &str, args: Vec<Expr>) -> Expr {
+    static ALL: OnceLock<HashMap<String, Arc<ScalarUDF>>> = OnceLock::new();
+    let all = ALL.get_or_init(|| operators().into_iter().rev().map(|f| (f.name().to_string(), Arc::new(f))).collect());
+    let function = all.get(name).unwrap_or_else(|| unreachable!("{name} is one of our functions"));
+    Expr::ScalarFunction(ScalarFunction::new_udf(function.clone(), args))
+}
+
 /// What operators, casts and aggregates are planned as.
-pub fn operators() -> Vec<ScalarUDF> {
+fn operators() -> Vec<ScalarUDF> {
     [cast::udf(), aggregates::addend(), aggregates::of_reals(), canonical::udf()]
         .into_iter()
         .chain(coalesce::udfs())

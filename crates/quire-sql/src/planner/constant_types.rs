@@ -1,5 +1,5 @@
 //! Expressions whose type depends on whether an operand is a literal: a quotient of numerics, and a text cast to `numeric`, have the digits that
-//! PostgreSQL gives these very values.
+//! PostgreSQL gives these very values, and `round` has those that it is asked for.
 //!
 //! The optimizer makes literals of what is constant, when all around it has been planned for another type. So it is settled here, before.
 
@@ -10,18 +10,22 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, cast, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use quire_functions::functions::CAST;
+use quire_functions::functions::{CAST, exact, is_exact, operator_call, quotient_of_literals};
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::rewritten;
 
-/// The operands of a quotient of numerics: literals, if both are computed of numbers alone.
-pub(super) fn quotient_operands(operands: [&Expr; 2]) -> Vec<Expr> {
+/// A quotient of numerics: of literals, if both operands are computed of numbers alone.
+pub(super) fn quotient(operands: [&Expr; 2]) -> Expr {
     let are_constant = operands.iter().all(|operand| is_of_numbers(operand));
     let literal = |operand: &Expr| are_constant.then(|| computed(operand)).flatten();
-    operands.into_iter().map(|operand| as_decimal(literal(operand).unwrap_or_else(|| operand.clone()))).collect()
+    let operands: Vec<Expr> = operands.into_iter().map(|operand| as_decimal(literal(operand).unwrap_or_else(|| operand.clone()))).collect();
+    match operands.iter().all(|operand| matches!(operand, Expr::Literal(..))) {
+        true => quotient_of_literals().call(operands),
+        false => operator_call("quire_divide", operands),
+    }
 }
 
 /// Whether it is the same in every session, at any time.
@@ -56,23 +60,46 @@ fn as_decimal(expr: Expr) -> Expr {
     lit(ScalarValue::Decimal128(Some(value), digits, 0))
 }
 
-/// The plan with texts that are computed, and then cast to `numeric`, in an Arrow type that no literal has as it was written.
+/// The plan with such operands as keep the type of their call, literal or not.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_expression(&plan, |expr| computed_operand(expr).is_some())? {
+    if !contains_expression(&plan, |expr| computed_operand(expr).or_else(|| rounded_to_computed(expr)).is_some())? {
         return Ok(plan);
     }
     let changed = plan.transform_up_throughout(|node| {
         let schema = merge_schema(&node.inputs());
-        rewritten(node, |expr, _| Ok(as_computed(expr, &schema)))
+        rewritten(node, |expr, _| settled(expr, &schema))
     })?;
     Ok(changed.data)
 }
 
 /// Likewise an expression by itself, over these columns.
 pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
-    Ok(expr.transform_up(|expr| Ok(as_computed(expr, schema)))?.data)
+    Ok(expr.transform_up(|expr| settled(expr, schema))?.data)
 }
 
+fn settled(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    as_computed(expr, schema).transform_data(|expr| with_all_digits(expr, schema))
+}
+
+/// A number that is rounded to a computed place, as a numeric with all its digits: the result is one.
+fn with_all_digits(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let has = |expr: &Expr, is_it: fn(&DataType) -> bool| expr.get_type(schema).is_ok_and(|ty| is_it(&ty));
+    let is_meant =
+        rounded_to_computed(&expr).is_some_and(|number| has(number, |ty| ty.is_numeric() || ty.is_null()) && has(&expr, is_exact));
+    if let (true, Expr::ScalarFunction(call)) = (is_meant, &mut expr) {
+        call.args[0] = exact(std::mem::take(&mut call.args[0]))?;
+    }
+    Ok(Transformed::new_transformed(expr, is_meant))
+}
+
+/// What `round` or `trunc` is given beside a place that is no literal.
+fn rounded_to_computed(expr: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let [number, place] = call.args.as_slice() else { return None };
+    (matches!(call.name(), "round" | "trunc") && !matches!(place, Expr::Literal(..))).then_some(number)
+}
+
+/// A text that is computed, and then cast to `numeric`, in an Arrow type that no literal has as it was written.
 fn as_computed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let is_text = computed_operand(&expr).is_some_and(|operand| operand.get_type(schema).is_ok_and(|ty| ty == DataType::Utf8));
     if let (true, Expr::ScalarFunction(call)) = (is_text, &mut expr) {

@@ -16,7 +16,7 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::logical_plan::{Projection, SubqueryAlias};
 use datafusion::logical_expr::{BinaryExpr, Case, Cast, Expr, LogicalPlan, Operator};
-use quire_functions::functions::{CAST, exact, operators};
+use quire_functions::functions::{CAST, exact, operator_call};
 use quire_optimizer::is_guard;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -232,7 +232,7 @@ fn with_all_digits(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
             Operator::Divide => "quire_exact_divide",
             _ => "quire_exact_modulo",
         };
-        return Ok(call(name, vec![with_all_digits(left, schema)?, with_all_digits(right, schema)?]));
+        return Ok(operator_call(name, vec![with_all_digits(left, schema)?, with_all_digits(right, schema)?]));
     }
     match expr {
         Expr::Literal(value, _) if value.is_null() => Ok(Expr::Literal(ScalarValue::LargeBinary(None), None)),
@@ -243,7 +243,7 @@ fn with_all_digits(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
         }
         Expr::ScalarFunction(ScalarFunction { func, args }) => {
             let numerics = match func.name() {
-                "extract" => return Ok(call("quire_extract", args.clone())),
+                "extract" => return Ok(operator_call("quire_extract", args.clone())),
                 name if CHOOSING.contains(&name) => args.len(),
                 "quire_average" | "quire_negative" | "quire_positive" => 1,
                 name if ROUNDING.contains(&name) => 1,
@@ -256,9 +256,4 @@ fn with_all_digits(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
         }
         other => exact(other.clone()),
     }
-}
-
-fn call(name: &str, args: Vec<Expr>) -> Expr {
-    let function = operators().into_iter().find(|function| function.name() == name);
-    function.map_or_else(|| unreachable!("{name} is one of our functions"), |function| function.call(args))
 }

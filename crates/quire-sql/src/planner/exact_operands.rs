@@ -2,8 +2,6 @@
 //!
 //! Constants whose result has no room in 128 bits are calculated as such numerics as well: `1e30 * 1e30`.
 
-use std::sync::Arc;
-
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{ScalarFunction, WindowFunction};
@@ -11,7 +9,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, WindowFrame, WindowFrameUnits, cast,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use quire_functions::functions::{cast_udf, exact, is_exact, operators};
+use quire_functions::functions::{cast_udf, exact, is_exact, operator_call};
 use quire_types::SqlType;
 
 use crate::planner::operands::Side;
@@ -177,15 +175,8 @@ fn is_range(window: &WindowFunction, schema: &DFSchema) -> bool {
 
 /// Such an operation as it must be.
 pub(super) fn planned(expr: Expr, schema: &DFSchema) -> Result<Expr> {
-    let call = |name: &str, args: Vec<Expr>| {
-        let function = operators().into_iter().find(|function| function.name() == name);
-        function.map_or_else(
-            || unreachable!("{name} is one of our functions"),
-            |function| Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args)),
-        )
-    };
     if let Expr::Negative(operand) = expr {
-        return Ok(call("quire_exact_subtract", vec![exact(Expr::Literal(ScalarValue::Int32(Some(0)), None))?, *operand]));
+        return Ok(operator_call("quire_exact_subtract", vec![exact(Expr::Literal(ScalarValue::Int32(Some(0)), None))?, *operand]));
     }
     if let Expr::WindowFunction(mut window) = expr {
         let WindowFrame { start_bound, end_bound, .. } = window.params.window_frame;
@@ -210,5 +201,5 @@ pub(super) fn planned(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         _ => return Ok(expr),
     };
     let operands = operands.into_iter().zip(&types).map(|(operand, given)| as_number(operand.clone(), given, &wanted));
-    Ok(call(name, operands.collect::<Result<_>>()?))
+    Ok(operator_call(name, operands.collect::<Result<_>>()?))
 }

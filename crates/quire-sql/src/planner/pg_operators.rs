@@ -4,7 +4,7 @@
 //! Comparisons of plain numbers, dates and text are left to the planner: nothing is added to what a scan evaluates per row.
 
 use std::collections::HashSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use datafusion::common::{DFSchema, Result, ScalarValue};
@@ -13,15 +13,16 @@ use datafusion::functions_aggregate::regr::{regr_r2_udaf, regr_sxx_udaf, regr_sy
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction, WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr};
-use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, ScalarUDF, WindowFunctionDefinition, lit, when};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, WindowFunctionDefinition, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{
-    self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, over_frames, sql_error, written_scale,
+    self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, operator_call, over_frames, sql_error,
+    written_scale,
 };
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::planner::constant_types::quotient_operands;
+use crate::planner::constant_types::quotient;
 use crate::planner::operands::{
     Kind, Planned, Side, is_of_session, is_untyped, no_choice, no_operator, of_type, operand_field, operator_of, parameter, roomy, typed,
 };
@@ -53,10 +54,8 @@ const OF_FLOATS: [&str; 11] = [
 ];
 
 /// Our say in planning expressions; it comes before the planner's own.
-#[derive(Debug, Default)]
-pub(crate) struct PgOperators {
-    functions: OnceLock<Vec<Arc<ScalarUDF>>>,
-}
+#[derive(Debug)]
+pub(crate) struct PgOperators;
 
 impl ExprPlanner for PgOperators {
     fn plan_binary_op(&self, raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
@@ -76,7 +75,7 @@ impl ExprPlanner for PgOperators {
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == UNNESTED) {
             let is_multirange = |field: FieldRef| matches!(SqlType::of_field(&field), Some(SqlType::Multirange(_)));
             let ranges = operand_field(&left, schema).is_ok_and(is_multirange);
-            return Ok(PlannerResult::Planned(if ranges { self.call(functions::RANGES_OF, vec![left]) } else { left }));
+            return Ok(PlannerResult::Planned(if ranges { operator_call(functions::RANGES_OF, vec![left]) } else { left }));
         }
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == ITEMS) {
             return Ok(PlannerResult::Planned(unnested_arrays::typed_call(left, schema)));
@@ -85,9 +84,9 @@ impl ExprPlanner for PgOperators {
             && (*name == SUMMED || *name == AVERAGED)
         {
             return Ok(PlannerResult::Planned(match operand_field(&left, schema).as_ref().map(|field| field.data_type()) {
-                Ok(DataType::Float32) if *name == SUMMED => self.call(functions::OF_REALS, vec![left]),
-                Ok(DataType::Interval(_)) => self.call(functions::INTERVAL_ADDEND, vec![left]),
-                Ok(DataType::Time64(_)) => self.call(functions::INTERVAL_ADDEND, vec![as_type(left, SqlType::Interval)]),
+                Ok(DataType::Float32) if *name == SUMMED => operator_call(functions::OF_REALS, vec![left]),
+                Ok(DataType::Interval(_)) => operator_call(functions::INTERVAL_ADDEND, vec![left]),
+                Ok(DataType::Time64(_)) => operator_call(functions::INTERVAL_ADDEND, vec![as_type(left, SqlType::Interval)]),
                 _ => left,
             }));
         }
@@ -100,7 +99,7 @@ impl ExprPlanner for PgOperators {
         let right = Side { ty: right_field.data_type().clone(), sql: SqlType::of_field(&right_field), expr: right };
         let (left, right) = resolve_literals(kind, &op, left, right)?;
         let (left, right) = if kind == Kind::Comparison { (left.with_one_zero(), right.with_one_zero()) } else { (left, right) };
-        if let Some(planned) = geometry_operators::plan(&op, &left, &right, &|name, args| self.call(name, args))? {
+        if let Some(planned) = geometry_operators::plan(&op, &left, &right, &|name, args| operator_call(name, args))? {
             return Ok(PlannerResult::Planned(planned));
         }
         let (left, right) = exact_operands::met(&op, left, right)?;
@@ -111,10 +110,10 @@ impl ExprPlanner for PgOperators {
         if let Some(compared) = citext::compared(kind, &op, &left, &right) {
             return Ok(PlannerResult::Planned(compared));
         }
-        if let Some(call) = hstore_operators::plan(kind, &op, &left, &right, &|name, args| self.call(name, args))? {
+        if let Some(call) = hstore_operators::plan(kind, &op, &left, &right, &|name, args| operator_call(name, args))? {
             return Ok(PlannerResult::Planned(call));
         }
-        if let Some(planned) = text_search_operators::plan(kind, &op, &left, &right, &|name, args| self.call(name, args))? {
+        if let Some(planned) = text_search_operators::plan(kind, &op, &left, &right, &|name, args| operator_call(name, args))? {
             return Ok(PlannerResult::Planned(planned));
         }
         if let Some(planned) = self.bit_strings(kind, &op, &left, &right)? {
@@ -125,7 +124,7 @@ impl ExprPlanner for PgOperators {
             planned => planned,
         };
         match planned {
-            Some(Planned::Call(name, args)) => return Ok(PlannerResult::Planned(self.call(name, args))),
+            Some(Planned::Call(name, args)) => return Ok(PlannerResult::Planned(operator_call(name, args))),
             Some(Planned::Expr(expr)) => return Ok(PlannerResult::Planned(expr)),
             None => {}
         }
@@ -165,14 +164,14 @@ impl ExprPlanner for PgOperators {
                 Ok(PlannerResult::Planned(self.average(&raw.args, |addend| aggregate(&raw, functions::sum(), vec![addend]), count)))
             }
             (name, 2) if OF_FLOATS.contains(&name) => {
-                raw.args = raw.args.into_iter().map(|arg| self.call("quire_float", vec![arg])).collect();
+                raw.args = raw.args.into_iter().map(|arg| operator_call("quire_float", vec![arg])).collect();
                 if name == "regr_r2" {
                     return determination(|function| aggregate(&raw, function, raw.args.clone())).map(PlannerResult::Planned);
                 }
                 Ok(PlannerResult::Original(raw))
             }
             ("regr_count", _) => {
-                let args = raw.args.iter().map(|arg| self.call("quire_float", vec![arg.clone()])).collect();
+                let args = raw.args.iter().map(|arg| operator_call("quire_float", vec![arg.clone()])).collect();
                 let count = aggregate(&raw, raw.func.clone(), args);
                 Ok(PlannerResult::Planned(Expr::Cast(Cast::new(Box::new(count), DataType::Int64))))
             }
@@ -468,7 +467,7 @@ impl PgOperators {
     fn array_of(&self, items: Vec<Expr>, schema: &DFSchema) -> Result<PlannerResult<Vec<Expr>>> {
         let types = items.iter().map(|item| item.get_type(schema)).collect::<Result<Vec<_>>>()?;
         if types.iter().any(|ty| matches!(ty, DataType::List(_))) {
-            return Ok(PlannerResult::Planned(self.call(STACKED, items)));
+            return Ok(PlannerResult::Planned(operator_call(STACKED, items)));
         }
         let items = crate::planner::composites::of_one_type(items, &types);
         let items = match exact_operands::number(&types).or_else(|| digits_of_each(&types)) {
@@ -486,7 +485,7 @@ impl PgOperators {
         if items.len() < MARKED_MIN || ends_with_value {
             return Ok(PlannerResult::Original(items));
         }
-        Ok(PlannerResult::Planned(self.call(LISTED, vec![make_array(items)])))
+        Ok(PlannerResult::Planned(operator_call(LISTED, vec![make_array(items)])))
     }
 
     /// What `array_forms` has written as operators.
@@ -518,16 +517,6 @@ impl PgOperators {
         Ok(Some(Expr::BinaryExpr(BinaryExpr::new(Box::new(left.expr), operator, Box::new(right.expr)))))
     }
 
-    fn function(&self, name: &str) -> Arc<ScalarUDF> {
-        let all = self.functions.get_or_init(|| functions::operators().into_iter().map(Arc::new).collect());
-        let found = all.iter().find(|f| f.name() == name);
-        found.cloned().unwrap_or_else(|| unreachable!("{name} is one of our functions"))
-    }
-
-    fn call(&self, name: &str, args: Vec<Expr>) -> Expr {
-        Expr::ScalarFunction(ScalarFunction::new_udf(self.function(name), args))
-    }
-
     fn sum(&self, raw: &RawAggregateExpr) -> Expr {
         self.total(&raw.args, |addend| aggregate(raw, functions::sum(), vec![addend]))
     }
@@ -539,21 +528,21 @@ impl PgOperators {
     /// A sum of what `sum` adds up for its argument. That of `real` is made in double precision, as its average is, and is `real` in the end.
     fn total(&self, args: &[Expr], sum: impl Fn(Expr) -> Expr) -> Expr {
         match args {
-            [spans] if is_interval_addend(spans) => self.call(functions::INTERVAL_SUM, vec![sum(spans.clone())]),
+            [spans] if is_interval_addend(spans) => operator_call(functions::INTERVAL_SUM, vec![sum(spans.clone())]),
             [Expr::ScalarFunction(reals)] if reals.func.name() == functions::OF_REALS => {
                 let name = Expr::Literal(ScalarValue::Utf8(Some(SqlType::Float4.name())), None);
-                let sum = sum(self.call("quire_addend", reals.args.clone()));
+                let sum = sum(operator_call("quire_addend", reals.args.clone()));
                 Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(functions::cast_udf()), vec![sum, name]))
             }
-            args => sum(self.call("quire_addend", args.to_vec())),
+            args => sum(operator_call("quire_addend", args.to_vec())),
         }
     }
 
     /// An average of what `sum` adds up for its argument.
     fn average(&self, args: &[Expr], sum: impl Fn(Expr) -> Expr, count: Expr) -> Expr {
         match args {
-            [spans] if is_interval_addend(spans) => self.call(functions::INTERVAL_AVERAGE, vec![sum(spans.clone()), count]),
-            args => self.call("quire_average", vec![self.total(args, sum), count]),
+            [spans] if is_interval_addend(spans) => operator_call(functions::INTERVAL_AVERAGE, vec![sum(spans.clone()), count]),
+            args => operator_call("quire_average", vec![self.total(args, sum), count]),
         }
     }
 
@@ -596,7 +585,7 @@ impl PgOperators {
         };
         let is_hardware = |side: &Side| matches!(side.sql, Some(SqlType::Macaddr | SqlType::Macaddr8));
         if is_hardware(left) && is_hardware(right) && !is_shift {
-            return Ok(Some(self.call(name, vec![left.expr.clone(), right.expr.clone()])));
+            return Ok(Some(operator_call(name, vec![left.expr.clone(), right.expr.clone()])));
         }
         if !left.ty.is_signed_integer() || !right.ty.is_signed_integer() {
             return Ok(None);
@@ -604,7 +593,7 @@ impl PgOperators {
         if is_shift && right.ty == DataType::Int64 {
             return Err(no_operator(op, left, right));
         }
-        Ok(Some(self.call(name, vec![left.expr.clone(), right.expr.clone()])))
+        Ok(Some(operator_call(name, vec![left.expr.clone(), right.expr.clone()])))
     }
 
     /// Operators where one side is a bit string; beside it a literal in quotes is one.
@@ -621,15 +610,17 @@ impl PgOperators {
                 let [left, right] = [left, right].map(|side| Box::new(typed(side, SqlType::Bit(None))));
                 Expr::BinaryExpr(BinaryExpr::new(left, operator_of(op), right))
             }
-            Op::BitwiseAnd if are_both => self.call("quire_and_bits", both()),
-            Op::BitwiseOr if are_both => self.call("quire_or_bits", both()),
-            Op::PGBitwiseXor if are_both => self.call("quire_xor_bits", both()),
-            Op::StringConcat if are_both => self.call("quire_join_bits", both()),
+            Op::BitwiseAnd if are_both => operator_call("quire_and_bits", both()),
+            Op::BitwiseOr if are_both => operator_call("quire_or_bits", both()),
+            Op::PGBitwiseXor if are_both => operator_call("quire_xor_bits", both()),
+            Op::StringConcat if are_both => operator_call("quire_join_bits", both()),
             Op::StringConcat => return Ok(None),
-            Op::PGBitwiseShiftLeft if right.ty.is_integer() => self.call("quire_shift_bits", vec![left.expr.clone(), right.expr.clone()]),
+            Op::PGBitwiseShiftLeft if right.ty.is_integer() => {
+                operator_call("quire_shift_bits", vec![left.expr.clone(), right.expr.clone()])
+            }
             Op::PGBitwiseShiftRight if right.ty.is_integer() => {
-                let back = self.call("quire_negative", vec![right.expr.clone()]);
-                self.call("quire_shift_bits", vec![left.expr.clone(), back])
+                let back = operator_call("quire_negative", vec![right.expr.clone()]);
+                operator_call("quire_shift_bits", vec![left.expr.clone(), back])
             }
             _ => return Err(no_operator(op, left, right)),
         };
@@ -649,20 +640,20 @@ impl PgOperators {
         if left.is_text() && right.is_text() {
             // Of pg_trgm.
             match op {
-                Op::Modulo => return Ok(Some(self.call(functions::SIMILAR, both()))),
-                Op::LtDashGt => return Ok(Some(self.call(functions::DISTANCE, both()))),
+                Op::Modulo => return Ok(Some(operator_call(functions::SIMILAR, both()))),
+                Op::LtDashGt => return Ok(Some(operator_call(functions::DISTANCE, both()))),
                 Op::Custom(name) => {
                     if let Some((function, is_swapped)) = functions::word_operator(name) {
-                        return Ok(Some(self.call(function, if is_swapped { swapped() } else { both() })));
+                        return Ok(Some(operator_call(function, if is_swapped { swapped() } else { both() })));
                     }
                 }
                 _ => {}
             }
         }
         match (op, left.is_interval(), right.is_interval()) {
-            (Op::Multiply, true, false) if right.is_number() => return Ok(Some(self.call("quire_interval_multiply", both()))),
-            (Op::Multiply, false, true) if left.is_number() => return Ok(Some(self.call("quire_interval_multiply", swapped()))),
-            (Op::Divide, true, false) if right.is_number() => return Ok(Some(self.call("quire_interval_divide", both()))),
+            (Op::Multiply, true, false) if right.is_number() => return Ok(Some(operator_call("quire_interval_multiply", both()))),
+            (Op::Multiply, false, true) if left.is_number() => return Ok(Some(operator_call("quire_interval_multiply", swapped()))),
+            (Op::Divide, true, false) if right.is_number() => return Ok(Some(operator_call("quire_interval_divide", both()))),
             _ => {}
         }
         // A date and an interval make a timestamp; of constants it is computed here.
@@ -684,9 +675,9 @@ impl PgOperators {
         };
         let has_zone = |side: &Side| matches!(side.ty, DataType::Timestamp(_, Some(_)));
         match op {
-            Op::Plus if has_zone(left) && right.is_interval() => return Ok(Some(self.call(functions::MOMENT_PLUS, both()))),
-            Op::Plus if left.is_interval() && has_zone(right) => return Ok(Some(self.call(functions::MOMENT_PLUS, swapped()))),
-            Op::Minus if has_zone(left) && right.is_interval() => return Ok(Some(self.call(functions::MOMENT_MINUS, both()))),
+            Op::Plus if has_zone(left) && right.is_interval() => return Ok(Some(operator_call(functions::MOMENT_PLUS, both()))),
+            Op::Plus if left.is_interval() && has_zone(right) => return Ok(Some(operator_call(functions::MOMENT_PLUS, swapped()))),
+            Op::Minus if has_zone(left) && right.is_interval() => return Ok(Some(operator_call(functions::MOMENT_MINUS, both()))),
             _ => {}
         }
         // What is added to a timestamp is an interval, also if it is NULL.
@@ -699,21 +690,21 @@ impl PgOperators {
         let pair = match (&left.ty, &right.ty) {
             (DataType::Date32, DataType::Interval(_)) => Some((as_timestamp(left)?, right.expr.clone())),
             (DataType::Interval(_), DataType::Date32) if *op == Op::Plus => Some((left.expr.clone(), as_timestamp(right)?)),
-            (DataType::Date32, DataType::Time64(_)) if *op == Op::Plus => return Ok(Some(self.call("quire_at_time", both()))),
-            (DataType::Time64(_), DataType::Date32) if *op == Op::Plus => return Ok(Some(self.call("quire_at_time", swapped()))),
+            (DataType::Date32, DataType::Time64(_)) if *op == Op::Plus => return Ok(Some(operator_call("quire_at_time", both()))),
+            (DataType::Time64(_), DataType::Date32) if *op == Op::Plus => return Ok(Some(operator_call("quire_at_time", swapped()))),
             _ => None,
         };
         let moment = |side: &Side| matches!(side.ty, DataType::Timestamp(_, _) | DataType::Date32);
         if *op == Op::Minus && moment(left) && moment(right) {
-            return Ok(Some(self.call(functions::SUBTRACT, both())));
+            return Ok(Some(operator_call(functions::SUBTRACT, both())));
         }
         match (&left.ty, &right.ty) {
             (DataType::Date32, count) if count.is_integer() => {
                 let name = if *op == Op::Plus { functions::LATER_DAY } else { functions::EARLIER_DAY };
-                return Ok(Some(self.call(name, both())));
+                return Ok(Some(operator_call(name, both())));
             }
             (count, DataType::Date32) if count.is_integer() && *op == Op::Plus => {
-                return Ok(Some(self.call(functions::LATER_DAY, swapped())));
+                return Ok(Some(operator_call(functions::LATER_DAY, swapped())));
             }
             _ => {}
         }
@@ -746,7 +737,7 @@ impl PgOperators {
         };
         let (first, second) = if swapped { (right, left) } else { (left, right) };
         let second = if json { parameter(op, second.expr.clone()) } else { second.expr.clone() };
-        Some(self.call(name, vec![first.expr.clone(), second]))
+        Some(operator_call(name, vec![first.expr.clone(), second]))
     }
 
     /// Operators where one side is a network or an address.
@@ -757,20 +748,20 @@ impl PgOperators {
         let number = |side: &Side| side.ty.is_integer();
         match (left.is_network(), right.is_network()) {
             (true, true) => {}
-            (true, false) if number(right) && *op == Op::Plus => return Some(self.call("quire_address_plus", both())),
-            (true, false) if number(right) && *op == Op::Minus => return Some(self.call("quire_address_minus", both())),
-            (false, true) if number(left) && *op == Op::Plus => return Some(self.call("quire_address_plus", swapped())),
+            (true, false) if number(right) && *op == Op::Plus => return Some(operator_call("quire_address_plus", both())),
+            (true, false) if number(right) && *op == Op::Minus => return Some(operator_call("quire_address_minus", both())),
+            (false, true) if number(left) && *op == Op::Plus => return Some(operator_call("quire_address_plus", swapped())),
             _ => return None,
         }
         Some(match op {
-            Op::PGBitwiseShiftLeft => self.call("quire_subnet", both()),
-            Op::PGBitwiseShiftRight => self.call("quire_subnet", swapped()),
-            Op::Custom(name) if name == "<<=" => self.call("quire_subnet_or_equal", both()),
-            Op::Custom(name) if name == ">>=" => self.call("quire_subnet_or_equal", swapped()),
-            Op::PGOverlap => self.call("quire_networks_meet", both()),
-            Op::Minus => self.call("quire_address_minus", both()),
-            Op::BitwiseAnd => self.call("quire_address_and", both()),
-            Op::BitwiseOr => self.call("quire_address_or", both()),
+            Op::PGBitwiseShiftLeft => operator_call("quire_subnet", both()),
+            Op::PGBitwiseShiftRight => operator_call("quire_subnet", swapped()),
+            Op::Custom(name) if name == "<<=" => operator_call("quire_subnet_or_equal", both()),
+            Op::Custom(name) if name == ">>=" => operator_call("quire_subnet_or_equal", swapped()),
+            Op::PGOverlap => operator_call("quire_networks_meet", both()),
+            Op::Minus => operator_call("quire_address_minus", both()),
+            Op::BitwiseAnd => operator_call("quire_address_and", both()),
+            Op::BitwiseOr => operator_call("quire_address_or", both()),
             Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq if left.sql != right.sql => {
                 let address = |side: &Side| {
                     let name = Expr::Literal(ScalarValue::Utf8(Some(SqlType::Inet.name())), None);
@@ -798,11 +789,11 @@ impl PgOperators {
             (true, false, Op::Multiply) if right.is_number() => "quire_money_multiply",
             (true, false, Op::Divide) if right.is_number() => "quire_money_divide",
             (false, true, Op::Multiply) if left.is_number() => {
-                return Ok(Some(self.call("quire_money_multiply", vec![right.expr.clone(), left.expr.clone()])));
+                return Ok(Some(operator_call("quire_money_multiply", vec![right.expr.clone(), left.expr.clone()])));
             }
             _ => return Err(no_operator(op, left, right)),
         };
-        Ok(Some(self.call(name, both())))
+        Ok(Some(operator_call(name, both())))
     }
 
     /// Operators where one side is a time with a zone; beside it one without has the session's.
@@ -820,14 +811,14 @@ impl PgOperators {
                 }
                 _ => None,
             },
-            (true, false) if *op == Op::Plus && right.is_interval() => Some(self.call("quire_timetz_plus", both())),
+            (true, false) if *op == Op::Plus && right.is_interval() => Some(operator_call("quire_timetz_plus", both())),
             (true, false) if *op == Op::Minus && right.is_interval() => {
-                let back = self.call("quire_negative", vec![right.expr.clone()]);
-                Some(self.call("quire_timetz_plus", vec![left.expr.clone(), back]))
+                let back = operator_call("quire_negative", vec![right.expr.clone()]);
+                Some(operator_call("quire_timetz_plus", vec![left.expr.clone(), back]))
             }
-            (false, true) if *op == Op::Plus && left.is_interval() => Some(self.call("quire_timetz_plus", swapped())),
-            (true, false) if *op == Op::Plus && right.ty == DataType::Date32 => Some(self.call("quire_at_time", swapped())),
-            (false, true) if *op == Op::Plus && left.ty == DataType::Date32 => Some(self.call("quire_at_time", both())),
+            (false, true) if *op == Op::Plus && left.is_interval() => Some(operator_call("quire_timetz_plus", swapped())),
+            (true, false) if *op == Op::Plus && right.ty == DataType::Date32 => Some(operator_call("quire_at_time", swapped())),
+            (false, true) if *op == Op::Plus && left.ty == DataType::Date32 => Some(operator_call("quire_at_time", both())),
             _ if matches!(op, Op::Plus | Op::Minus | Op::Multiply | Op::Divide | Op::Modulo) => return Err(no_operator(op, left, right)),
             _ => None,
         })
@@ -841,7 +832,7 @@ impl PgOperators {
             (false, true) if left.ty != DataType::Null => "array_prepend",
             _ => "array_cat",
         };
-        Some(self.call(name, vec![left.expr.clone(), right.expr.clone()]))
+        Some(operator_call(name, vec![left.expr.clone(), right.expr.clone()]))
     }
 
     fn numbers(&self, op: &BinaryOperator, left: &Side, right: &Side) -> Option<Expr> {
@@ -856,7 +847,7 @@ impl PgOperators {
                 Op::Modulo => "quire_exact_modulo",
                 _ => return None,
             };
-            return Some(self.call(name, both()));
+            return Some(operator_call(name, both()));
         }
         if common(&left.ty, &right.ty).is_some_and(|ty| ty.is_integer() || ty.is_floating()) {
             let name = match op {
@@ -866,13 +857,13 @@ impl PgOperators {
                 Op::Divide => "quire_divide",
                 _ => return None,
             };
-            return Some(self.call(name, both()));
+            return Some(operator_call(name, both()));
         }
         let scale = |ty: &DataType| if let DataType::Decimal128(_, scale) = ty { *scale } else { 0 };
         match op {
-            Op::Divide => Some(self.call("quire_divide", quotient_operands([&left.expr, &right.expr]))),
+            Op::Divide => Some(quotient([&left.expr, &right.expr])),
             // The planner's product would have no room before the point.
-            Op::Multiply if scale(&left.ty) + scale(&right.ty) > 18 => Some(self.call("quire_multiply", both())),
+            Op::Multiply if scale(&left.ty) + scale(&right.ty) > 18 => Some(operator_call("quire_multiply", both())),
             _ => None,
         }
     }
@@ -884,7 +875,7 @@ impl PgOperators {
         }
         let compare = |l: Expr, r: Expr| Some(Expr::BinaryExpr(BinaryExpr::new(Box::new(l), operator, Box::new(r))));
         if left.is_interval() && right.is_interval() {
-            let length = |side: &Side| self.call("quire_interval_length", vec![side.expr.clone()]);
+            let length = |side: &Side| operator_call("quire_interval_length", vec![side.expr.clone()]);
             return Ok(compare(length(left), length(right)));
         }
         // Of some items, equal ones may have different bytes.
@@ -893,7 +884,7 @@ impl PgOperators {
         {
             let of_enums = [left, right].into_iter().find_map(|side| side.sql.filter(|ty| matches!(ty.element(), Some(SqlType::Enum(_)))));
             let items = |side: &Side| of_enums.map_or_else(|| side.expr.clone(), |ty| enum_place(side.expr.clone(), ty));
-            let order = self.call("quire_array_order", vec![items(left), items(right)]);
+            let order = operator_call("quire_array_order", vec![items(left), items(right)]);
             return Ok(compare(order, Expr::Literal(ScalarValue::Int32(Some(0)), None)));
         }
         // The planner would compare them as reals, which hold integers up to 24 bits.

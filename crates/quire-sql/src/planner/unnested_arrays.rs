@@ -6,8 +6,8 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{ColumnUnnestList, Expr, LogicalPlan, Projection, ScalarUDF, Unnest};
-use quire_functions::functions::{self, ELEMENTS, as_document};
+use datafusion::logical_expr::{ColumnUnnestList, Expr, LogicalPlan, Projection, Unnest};
+use quire_functions::functions::{ELEMENTS, as_document, operator_call};
 use quire_optimizer::contains_node;
 use quire_types::{SqlType, is_range};
 use quire_walk::{PlanWalk, Walk};
@@ -17,17 +17,17 @@ use crate::syntax::set_returning::LIST;
 
 /// The plan with nothing but elements in such lists.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let is_found = contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Unnest(_))))?;
-    let elements = functions::operators().into_iter().find(|function| is_found && function.name() == ELEMENTS);
-    let Some(elements) = elements else { return Ok(plan) };
+    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Unnest(_))))? {
+        return Ok(plan);
+    }
     let changed = plan.transform_up_throughout(|node| match node {
-        LogicalPlan::Unnest(unnest) => of_elements(unnest, &elements),
+        LogicalPlan::Unnest(unnest) => of_elements(unnest),
         other => Ok(Transformed::no(other)),
     })?;
     Ok(changed.data)
 }
 
-fn of_elements(unnest: Unnest, elements: &ScalarUDF) -> Result<Transformed<LogicalPlan>> {
+fn of_elements(unnest: Unnest) -> Result<Transformed<LogicalPlan>> {
     let (columns, input) = match unnest.input.as_ref() {
         LogicalPlan::Projection(projection) => (projection.expr.clone(), projection.input.clone()),
         other => (other.schema().columns().into_iter().map(Expr::Column).collect(), unnest.input.clone()),
@@ -46,7 +46,7 @@ fn of_elements(unnest: Unnest, elements: &ScalarUDF) -> Result<Transformed<Logic
             return column;
         }
         let (relation, name) = column.qualified_name();
-        elements.call(vec![column.unalias()]).alias_qualified(relation, name)
+        operator_call(ELEMENTS, vec![column.unalias()]).alias_qualified(relation, name)
     });
     let input = Projection::try_new(columns.collect(), input)?;
     Ok(Transformed::yes(LogicalPlan::Unnest(Unnest { input: Arc::new(LogicalPlan::Projection(input)), ..unnest })))

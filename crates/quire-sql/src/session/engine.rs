@@ -278,7 +278,7 @@ fn template(
         .with_query_planner(Arc::new(Planner))
         .with_catalog_list(Arc::new(Databases(database.clone())));
     // Ours are asked first.
-    state.expr_planners().get_or_insert_default().insert(0, Arc::new(PgOperators::default()));
+    state.expr_planners().get_or_insert_default().insert(0, Arc::new(PgOperators));
     state.expr_planners().get_or_insert_default().insert(0, Arc::new(Subscripts));
     state.expr_planners().get_or_insert_default().insert(0, Arc::new(crate::pg_catalog::values::CatalogValues));
     let state = state.build();
