@@ -1,6 +1,6 @@
 //! Hides what DataFusion takes for known of the order of an operator's rows, and is not so.
 //!
-//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Eight times they are wrong:
+//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Nine times they are wrong:
 //!
 //! - A column that is constant in an input of an outer join counts as constant in what the join gives, where it may also be NULL.
 //! - Of a window whose frame has a moving start (`count(*) OVER (ROWS 2 PRECEDING)`), rows count as sorted by the aggregate.
@@ -8,6 +8,8 @@
 //!   by it, the sort that is pushed below the join is left out there, and the plan is refused.
 //! - An input of a union whose columns are equal (`SELECT x AS a, x AS b`) counts as sorted by the first of them when it is sorted by both, and
 //!   the union, which does not know them for equal, then is not sorted by both: the plan is refused.
+//! - A column that is constant in each input of a union is left out of a sort of its partitions. With a limit these tell each other which rows
+//!   come too late, by the keys that are left.
 //! - A column counts as constant behind a condition that leaves it one value between the least and the greatest of what is there by the statistics,
 //!   also where these are estimates; and for a kept plan there may be others the next time, as there may be another condition.
 //! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are. Each set has NULL for what it
@@ -144,7 +146,8 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>>
     } else if let Some(join) = node.downcast_ref::<SortMergeJoinExec>() {
         join.join_type()
     } else if let Some(union) = node.downcast_ref::<UnionExec>() {
-        return vec![Some(Hidden::Equalities); union.inputs().len()];
+        let hidden = if orders.operators > 0 { Hidden::ConstantsAndEqualities } else { Hidden::Equalities };
+        return vec![Some(hidden); union.inputs().len()];
     } else if let Some(groups) = node.downcast_ref::<AggregateExec>() {
         let keys = groups.group_expr().expr().iter().map(|(key, _)| key);
         return vec![groups.group_expr().has_grouping_set().then_some(Hidden::All).or_else(|| moved_keys(groups.input(), keys, orders))];
@@ -238,6 +241,7 @@ enum Hidden {
     Constants,
     /// That columns which are not constant are equal.
     Equalities,
+    ConstantsAndEqualities,
     /// In what order columns are, from this one on.
     From(usize),
     /// Which columns tell a row.
@@ -251,6 +255,7 @@ impl Hidden {
         match self {
             Hidden::Constants => !known.constants().is_empty(),
             Hidden::Equalities => known.eq_group().iter().any(|class| class.len() > 1 && !is_constant(known, class)),
+            Hidden::ConstantsAndEqualities => Hidden::Constants.is_known(known) || Hidden::Equalities.is_known(known),
             Hidden::From(_) => true,
             Hidden::Keys => !known.constraints().is_empty(),
             Hidden::All => {
@@ -262,7 +267,7 @@ impl Hidden {
     /// What is known of the rows besides; never their keys.
     fn rest(self, known: &EquivalenceProperties) -> Result<EquivalenceProperties> {
         let is_known = |sorted: &PhysicalSortExpr| match self {
-            Hidden::Constants | Hidden::Equalities | Hidden::Keys => true,
+            Hidden::Constants | Hidden::Equalities | Hidden::ConstantsAndEqualities | Hidden::Keys => true,
             Hidden::All => false,
             Hidden::From(first) => collect_columns(&sorted.expr).iter().all(|column| column.index() < first),
         };
@@ -273,7 +278,7 @@ impl Hidden {
             Hidden::Constants => !is_constant(known, class),
             Hidden::Equalities => is_constant(known, class),
             Hidden::From(_) | Hidden::Keys => true,
-            Hidden::All => false,
+            Hidden::ConstantsAndEqualities | Hidden::All => false,
         });
         rest.add_equivalence_group(EquivalenceGroup::new(kept.cloned()))?;
         Ok(rest)
