@@ -42,6 +42,7 @@ fn choices(name: &str) -> &'static [&'static str] {
             "SELECT min(id) id, a, (array_agg(b ORDER BY {order}))[1] b FROM @ q GROUP BY a",
             "SELECT DISTINCT ON (a) * FROM @ q ORDER BY a{direction}, {order}",
             "SELECT DISTINCT * FROM @ q",
+            "SELECT 1 id, {extreme}({value}) a, {extreme}({value}) b FROM @ q{where}",
         ],
         "joined" => &[
             "SELECT q.id, {side}.a, {side}.b FROM @ q JOIN {other} o ON {on}",
@@ -54,6 +55,8 @@ fn choices(name: &str) -> &'static [&'static str] {
         "sets" => &[
             "SELECT id * 2 id, a, b FROM @ q UNION ALL SELECT id * 2 + 1, a, b FROM {other} o",
             "SELECT id * 2 + 1 id, a, b FROM {other} o UNION SELECT id * 2, a, b FROM @ q",
+            "SELECT id * 2 id, {constant} a, b FROM @ q UNION ALL SELECT id * 2 + 1, {constant}, b FROM {other} o",
+            "SELECT id * 2 id, {value} a, {value} b FROM @ q{where} UNION ALL SELECT id * 2 + 1, {value}, {value} FROM {other} o{where}",
             "SELECT * FROM @ q EXCEPT SELECT * FROM {other} o",
         ],
         "window" => &[
@@ -79,11 +82,15 @@ fn choices(name: &str) -> &'static [&'static str] {
         ],
         "partition" => &["", "", "", "PARTITION BY a ", "PARTITION BY b ", "PARTITION BY id % 2 "],
         "order" => &["id{direction}", "id{direction}", "{key}, id{direction}", "{key}, {key}, id{direction}"],
-        "key" => &["a{direction}", "b{direction}", "a{direction}", "b{direction}", "a + 1{direction}", "-b{direction}", "b > 0{direction}"],
+        "key" => &["a{direction}", "b{direction}", "{computed}{direction}"],
+        "computed" => &["a + 1", "-b", "b > 0", "a IS NULL", "coalesce(a, b)"],
         "direction" => crate::forms::DIRECTIONS,
         "limit" => &["", " LIMIT 1", " LIMIT 3", " LIMIT 7", " LIMIT 30", " LIMIT 100000", " LIMIT 9 OFFSET 4", " OFFSET 3"],
         "condition" => &["a = 1", "a IS NULL", "b > 0", "b < 3", "a = b", "id % 3 = 0", "id > 5", "id < 30", "a <> 2", "a IN (1, 2)"],
         "value" => &["a", "b", "id", "1", "NULL::int", "-a", "b / 3", "coalesce(a, 0)"],
+        "where" => &["", "", " WHERE {condition}", " WHERE false"],
+        "extreme" => &["min", "max"],
+        "constant" => &["1", "2", "NULL::int"],
         "other" => &["t", "u", "(SELECT * FROM u WHERE a = 1)", "(SELECT * FROM u ORDER BY {order} LIMIT 9)", "(SELECT id, 1 a, b FROM t)"],
         "on" => &["q.id = o.id", "q.id = o.id + 1", "q.id = o.id AND q.a = o.a", "q.id = o.id AND q.b > o.a"],
         "table" => &["t", "u"],

@@ -172,6 +172,7 @@ files! {
     select_recursive,
     select_searching_joins,
     select_simplified,
+    select_spared_rows,
     select_subqueries,
     select_subqueries_further_out,
     select_subqueries_in_groups,

@@ -9,7 +9,7 @@
 //! them is asked for its order.
 //!
 //! Where rows are sorted already, it takes the limit of a sort further down (`pushdown_sorts`), also below a grouping, of which each group may have
-//! many rows: `SELECT DISTINCT x … ORDER BY x LIMIT 3` had two. Then limits are decided on apart from their sorts, and have barriers, too.
+//! many rows: `SELECT DISTINCT x … ORDER BY x LIMIT 3` had two. Or it finds no sort below to give the limit to, and drops it. Then limits are decided on apart from their sorts, and have barriers, too.
 //!
 //! Barriers are gone before the plan runs.
 
@@ -78,7 +78,6 @@ pub(crate) fn before_offsets(
     plan: Arc<dyn ExecutionPlan>,
     treat: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    let skips = |node: &Arc<dyn ExecutionPlan>| node.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0);
     if plan.exists(|node| Ok(skips(node)))? { with_barriers(plan, skips, treat) } else { treat(plan) }
 }
 
@@ -114,13 +113,28 @@ pub(crate) fn limits_below(plan: &Arc<dyn ExecutionPlan>) -> usize {
     limits(plan, false, false)
 }
 
-fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> usize {
-    // Others tell the limit of their input.
-    let can_limit = plan.is::<SortExec>()
+/// How many OFFSETs and sources of rows have no limit above them.
+pub(crate) fn unlimited(plan: &Arc<dyn ExecutionPlan>) -> usize {
+    let inputs = plan.children();
+    let below = if can_limit(plan) && plan.fetch().is_some() { 0 } else { inputs.iter().copied().map(unlimited).sum() };
+    usize::from(inputs.is_empty() || skips(plan)) + below
+}
+
+fn skips(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0)
+}
+
+/// Others tell the limit of their input.
+fn can_limit(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<SortExec>()
         || plan.is::<SortPreservingMergeExec>()
         || plan.is::<CoalescePartitionsExec>()
         || plan.is::<GlobalLimitExec>()
-        || plan.is::<LocalLimitExec>();
+        || plan.is::<LocalLimitExec>()
+}
+
+fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> usize {
+    let can_limit = can_limit(plan);
     let limits_itself = can_limit && plan.fetch().is_some();
     let changes = !can_limit && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal);
     let (is_limited, is_changed) = (is_limited || limits_itself, is_changed || (is_limited && changes));

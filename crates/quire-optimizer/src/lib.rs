@@ -50,6 +50,7 @@ mod barrier;
 mod conditions;
 mod cross_joins;
 mod decimals;
+mod empty_queries;
 mod excluded_partitions;
 mod grouping;
 pub use grouping::aggregate_of;

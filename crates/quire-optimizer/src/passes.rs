@@ -17,8 +17,8 @@ use crate::contains::contains_expression;
 use crate::rule::contains;
 use crate::semi_join::SemiJoinPushdown;
 use crate::{
-    JoinOrder, TableStatistics, conditions, cross_joins, dependencies, distinct_on, excluded_partitions, magic_set, not_in, null_keys,
-    null_simplifications,
+    JoinOrder, TableStatistics, conditions, cross_joins, dependencies, distinct_on, empty_queries, excluded_partitions, magic_set, not_in,
+    null_keys, null_simplifications,
 };
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -72,6 +72,7 @@ fn in_our_terms(rule: Rule) -> Rule {
         "extract_equijoin_predicate" => Arc::new(null_keys::OrdinaryKeys(rule)),
         "eliminate_cross_join" => Arc::new(cross_joins::ListedJoins(rule)),
         "replace_distinct_aggregate" => Arc::new(distinct_on::PlainKeys(rule)),
+        "propagate_empty_relation" => Arc::new(empty_queries::ByPlaces(rule)),
         PUSH_DOWN_FILTER => Arc::new(conditions::PushedConditions(rule)),
         _ => rule,
     }

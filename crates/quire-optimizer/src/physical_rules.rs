@@ -4,6 +4,7 @@ mod known_order;
 mod limited_groups;
 mod limited_windows;
 mod merge_keys;
+mod running_filters;
 mod unsupported_plans;
 mod written_order;
 
@@ -26,6 +27,7 @@ pub use known_order::is_less_known;
 use known_order::{KnownConstants, KnownOrder};
 use limited_groups::LimitedGroups;
 use limited_windows::LimitedWindows;
+use running_filters::RunningFilters;
 use unsupported_plans::Refused;
 use written_order::WrittenOrder;
 
@@ -60,6 +62,8 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     rules[place] = Arc::new(LimitedGroups);
     let place = rules.iter().position(is("LimitPushPastWindows")).expect("DataFusion has this rule, behind that one");
     rules[place] = Arc::new(LimitedWindows(rules[place].clone()));
+    let place = rules.iter().position(is("FilterPushdown(Post)")).expect("DataFusion has this rule, when the plan has its shape");
+    rules[place] = Arc::new(RunningFilters(rules[place].clone()));
     let place = rules.iter().position(is("SanityCheckPlan")).expect("DataFusion has this rule, last");
     rules[place] = Arc::new(WrittenOrder);
     // Plans have their shape by then, and dynamic filters are not yet in the scans: later, two parts alike would differ by what the
@@ -110,7 +114,8 @@ struct OverOffsets(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 impl PhysicalOptimizerRule for OverOffsets {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let ordered = barrier::before_offsets(plan.clone(), |plan| self.0.optimize(plan, config))?;
-        merge_keys::completed(match barrier::limits_below(&ordered) > barrier::limits_below(&plan) {
+        let has_more = |count: fn(&Arc<dyn ExecutionPlan>) -> usize| count(&ordered) > count(&plan);
+        merge_keys::completed(match has_more(barrier::limits_below) || has_more(barrier::unlimited) {
             true => barrier::before_limits(plan, |plan| self.0.optimize(plan, config))?,
             false => ordered,
         })

@@ -1,0 +1,38 @@
+//! What is left of a union whose queries are all known to give no rows, but one.
+//!
+//! DataFusion's rule (`PropagateEmptyRelation`) selects that query's columns by the names that the union has for them, without their tables. A
+//! condition that is moved through there meets the first column of that name in the query's joins. So they are selected by their places.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+
+/// The rule that leaves out what gives no rows.
+#[derive(Debug)]
+pub(crate) struct ByPlaces(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
+
+impl OptimizerRule for ByPlaces {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let LogicalPlan::Union(union) = &plan else { return self.0.rewrite(plan, config) };
+        let mut left =
+            union.inputs.iter().filter(|input| !matches!(&***input, LogicalPlan::EmptyRelation(empty) if !empty.produce_one_row));
+        let (Some(query), None) = (left.next(), left.next()) else { return self.0.rewrite(plan, config) };
+        let columns = query.schema().columns().into_iter().zip(union.schema.columns()).map(|(own, named)| match own == named {
+            true => Expr::Column(own),
+            false => Expr::Column(own).alias_qualified(named.relation, named.name),
+        });
+        let selected = Projection::try_new_with_schema(columns.collect(), query.clone(), union.schema.clone())?;
+        Ok(Transformed::yes(LogicalPlan::Projection(selected)))
+    }
+}

@@ -1,0 +1,75 @@
+//! Filters that an operator sharpens while it runs, for the scans below it: only of kinds that lose no rows.
+//!
+//! DataFusion's lose some in two cases:
+//!
+//! - That of `min` and `max` without groups lets a row pass that beats one of them. It leaves out those of expressions, and those that have seen
+//!   only NULL so far, whose rows are then not read.
+//! - That of a limited sort or a join is put into a scan's terms key by key, from the inside. A key that has another within it
+//!   (`ORDER BY coalesce(a, b), b`) is then not recognized, and reads columns by the places that they have above.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use quire_walk::Walk;
+
+use super::PhysicalRule;
+
+/// DataFusion's rule that takes them down, without the kinds of which the plan has such a one.
+#[derive(Debug)]
+pub(super) struct RunningFilters(pub(super) PhysicalRule);
+
+impl PhysicalOptimizerRule for RunningFilters {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        let has = |is_it: fn(&dyn ExecutionPlan) -> bool| plan.exists(|node| Ok(is_it(node.as_ref())));
+        let (of_extremes, of_sorts, of_joins) = (has(has_unlike_extremes)?, has(sorts_by_nested_keys)?, has(joins_by_nested_keys)?);
+        if !(of_extremes || of_sorts || of_joins) {
+            return self.0.optimize(plan, config);
+        }
+        let mut config = config.clone();
+        config.optimizer.enable_aggregate_dynamic_filter_pushdown &= !of_extremes;
+        config.optimizer.enable_topk_dynamic_filter_pushdown &= !of_sorts;
+        config.optimizer.enable_join_dynamic_filter_pushdown &= !of_joins;
+        self.0.optimize(plan, &config)
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
+}
+
+/// Whether it has nothing but `min` and `max`, and these not all of the same values.
+fn has_unlike_extremes(node: &dyn ExecutionPlan) -> bool {
+    let Some(all) = node.downcast_ref::<AggregateExec>().filter(|all| all.group_expr().is_empty()) else { return false };
+    let values = || all.aggr_expr().iter().map(|function| function.expressions()).zip(all.filter_expr());
+    all.aggr_expr().iter().all(|function| matches!(function.fun().name(), "min" | "max"))
+        && values().zip(values().skip(1)).any(|(a, b)| a != b)
+}
+
+fn sorts_by_nested_keys(node: &dyn ExecutionPlan) -> bool {
+    node.downcast_ref::<SortExec>()
+        .is_some_and(|sort| sort.fetch().is_some() && are_nested(sort.expr().iter().map(|key| &key.expr).collect()))
+}
+
+fn joins_by_nested_keys(node: &dyn ExecutionPlan) -> bool {
+    node.downcast_ref::<HashJoinExec>().is_some_and(|join| are_nested(join.on().iter().map(|(_, probed)| probed).collect()))
+}
+
+/// Whether a key is a part of another.
+fn are_nested(keys: Vec<&Arc<dyn PhysicalExpr>>) -> bool {
+    fn has_key(expr: &Arc<dyn PhysicalExpr>, keys: &[&Arc<dyn PhysicalExpr>]) -> bool {
+        expr.children().into_iter().any(|part| keys.contains(&part) || has_key(part, keys))
+    }
+    keys.len() > 1 && keys.iter().any(|key| !key.is::<Column>() && has_key(key, &keys))
+}
