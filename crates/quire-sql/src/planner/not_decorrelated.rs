@@ -223,6 +223,8 @@ fn below_aggregate(plan: &LogicalPlan) -> &LogicalPlan {
 /// With `of_values` it matters which rows there are, and what is selected of them.
 fn gathers(plan: &LogicalPlan, of_values: bool) -> bool {
     match plan {
+        // The same for every row around: a table like any other.
+        LogicalPlan::SubqueryAlias(_) if plan.all_out_ref_exprs().is_empty() => false,
         LogicalPlan::Projection(projection) => {
             (of_values && projection.expr.iter().any(Expr::contains_outer)) || gathers(&projection.input, of_values)
         }
