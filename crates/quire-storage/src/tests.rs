@@ -12,6 +12,7 @@ mod under_way;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,8 +49,14 @@ impl Member {
     }
 }
 
+/// Below those that the kernel gives to outgoing connections: one of these could take it while its member is stopped.
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    const FIRST: u32 = 5_600;
+    const PORTS: u32 = 4_000;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    // Tests that run together begin in different places.
+    let next = |_| (FIRST + (std::process::id() % PORTS * 23 + TRIED.fetch_add(1, Ordering::Relaxed)) % PORTS) as u16;
+    (0..PORTS).map(next).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
 }
 
 async fn group(dir: &Path, size: u64) -> Vec<Member> {
