@@ -8,8 +8,9 @@
 //! there is a barrier before each OFFSET. And it leaves out the sort of an OFFSET whose rows lose the sorted column on their way: so what sorts
 //! them is asked for its order.
 //!
-//! Where rows are sorted already, it takes the limit of a sort further down (`pushdown_sorts`), also below a grouping, of which each group may have
-//! many rows: `SELECT DISTINCT x … ORDER BY x LIMIT 3` had two. Or it finds no sort below to give the limit to, and drops it. Then limits are decided on apart from their sorts, and have barriers, too.
+//! Where rows are sorted already, it takes the limit of a sort further down (`pushdown_sorts`), also below a window, and below a grouping, of which
+//! each group may have many rows: `SELECT DISTINCT x … ORDER BY x LIMIT 3` had two. Or it finds no sort below to give the limit to, and drops it.
+//! Then limits are decided on apart from their sorts, and have barriers, too.
 //!
 //! Barriers are gone before the plan runs.
 
@@ -34,6 +35,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use quire_walk::Walk;
 
@@ -108,7 +110,7 @@ fn with_barriers(
     removed(treat(raised(sorted.data, is_before)?)?)
 }
 
-/// How many limits stand below an operator that makes fewer rows or more, which stands below another limit.
+/// How many limits stand below a window, or an operator that makes fewer rows or more, which stands below another limit.
 pub(crate) fn limits_below(plan: &Arc<dyn ExecutionPlan>) -> usize {
     limits(plan, false, false)
 }
@@ -136,7 +138,8 @@ fn can_limit(plan: &Arc<dyn ExecutionPlan>) -> bool {
 fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> usize {
     let can_limit = can_limit(plan);
     let limits_itself = can_limit && plan.fetch().is_some();
-    let changes = !can_limit && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal);
+    let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
+    let changes = is_window || !can_limit && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal);
     let (is_limited, is_changed) = (is_limited || limits_itself, is_changed || (is_limited && changes));
     usize::from(limits_itself && is_changed) + plan.children().into_iter().map(|input| limits(input, is_limited, is_changed)).sum::<usize>()
 }
