@@ -110,7 +110,7 @@ fn with_barriers(
     removed(treat(raised(sorted.data, is_before)?)?)
 }
 
-/// How many limits stand below a window, or an operator that makes fewer rows or more, which stands below another limit.
+/// How many limits stand below a window, or below an operator that makes fewer rows or more and stands below another limit.
 pub(crate) fn limits_below(plan: &Arc<dyn ExecutionPlan>) -> usize {
     limits(plan, false, false)
 }
@@ -139,8 +139,8 @@ fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> 
     let can_limit = can_limit(plan);
     let limits_itself = can_limit && plan.fetch().is_some();
     let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
-    let changes = is_window || !can_limit && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal);
-    let (is_limited, is_changed) = (is_limited || limits_itself, is_changed || (is_limited && changes));
+    let changes = !can_limit && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal);
+    let (is_limited, is_changed) = (is_limited || limits_itself, is_changed || is_window || (is_limited && changes));
     usize::from(limits_itself && is_changed) + plan.children().into_iter().map(|input| limits(input, is_limited, is_changed)).sum::<usize>()
 }
 

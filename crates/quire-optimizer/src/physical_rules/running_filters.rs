@@ -5,7 +5,8 @@
 //! - That of `min` and `max` without groups lets a row pass that beats one of them. It leaves out those of expressions, and those that have seen
 //!   only NULL so far, whose rows are then not read.
 //! - That of a limited sort or a join is put into a scan's terms key by key, from the inside. A key that has another within it
-//!   (`ORDER BY coalesce(a, b), b`) is then not recognized, and reads columns by the places that they have above.
+//!   (`ORDER BY coalesce(a, b), b`) is then not recognized, and reads columns by the places that they have above. And what has been
+//!   made of one key of a sort may be taken for another (`ORDER BY b, a IS NULL`, where the scan has `b` in the place of `a`).
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ pub(super) struct RunningFilters(pub(super) PhysicalRule);
 impl PhysicalOptimizerRule for RunningFilters {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let has = |is_it: fn(&dyn ExecutionPlan) -> bool| plan.exists(|node| Ok(is_it(node.as_ref())));
-        let (of_extremes, of_sorts, of_joins) = (has(has_unlike_extremes)?, has(sorts_by_nested_keys)?, has(joins_by_nested_keys)?);
+        let (of_extremes, of_sorts, of_joins) = (has(has_unlike_extremes)?, has(sorts_by_computed_key)?, has(joins_by_nested_keys)?);
         if !(of_extremes || of_sorts || of_joins) {
             return self.0.optimize(plan, config);
         }
@@ -57,9 +58,9 @@ fn has_unlike_extremes(node: &dyn ExecutionPlan) -> bool {
         && values().zip(values().skip(1)).any(|(a, b)| a != b)
 }
 
-fn sorts_by_nested_keys(node: &dyn ExecutionPlan) -> bool {
-    node.downcast_ref::<SortExec>()
-        .is_some_and(|sort| sort.fetch().is_some() && are_nested(sort.expr().iter().map(|key| &key.expr).collect()))
+fn sorts_by_computed_key(node: &dyn ExecutionPlan) -> bool {
+    let Some(sort) = node.downcast_ref::<SortExec>() else { return false };
+    sort.fetch().is_some() && sort.expr().len() > 1 && sort.expr().iter().any(|key| !key.expr.is::<Column>())
 }
 
 fn joins_by_nested_keys(node: &dyn ExecutionPlan) -> bool {
