@@ -115,11 +115,15 @@ pub(crate) fn limits_below(plan: &Arc<dyn ExecutionPlan>) -> usize {
     limits(plan, false, false)
 }
 
-/// How many OFFSETs and sources of rows have no limit above them.
+/// How many OFFSETs, sources of rows, and operators that make fewer rows or more have no limit above them.
 pub(crate) fn unlimited(plan: &Arc<dyn ExecutionPlan>) -> usize {
     let inputs = plan.children();
     let below = if can_limit(plan) && plan.fetch().is_some() { 0 } else { inputs.iter().copied().map(unlimited).sum() };
-    usize::from(inputs.is_empty() || skips(plan)) + below
+    usize::from(inputs.is_empty() || skips(plan) || changes_rows(plan)) + below
+}
+
+fn changes_rows(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    !can_limit(plan) && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal)
 }
 
 fn skips(plan: &Arc<dyn ExecutionPlan>) -> bool {
@@ -136,11 +140,9 @@ fn can_limit(plan: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> usize {
-    let can_limit = can_limit(plan);
-    let limits_itself = can_limit && plan.fetch().is_some();
+    let limits_itself = can_limit(plan) && plan.fetch().is_some();
     let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
-    let changes = !can_limit && !matches!(plan.cardinality_effect(), CardinalityEffect::Equal);
-    let (is_limited, is_changed) = (is_limited || limits_itself, is_changed || is_window || (is_limited && changes));
+    let (is_limited, is_changed) = (is_limited || limits_itself, is_changed || is_window || (is_limited && changes_rows(plan)));
     usize::from(limits_itself && is_changed) + plan.children().into_iter().map(|input| limits(input, is_limited, is_changed)).sum::<usize>()
 }
 
