@@ -8,7 +8,7 @@
 //! - **Windows, ROLLUP, outer joins and EXCEPT** depend on all rows of the subquery. A join would filter the rows only above them.
 //!
 //! Such a subquery runs once per outer row ([`crate::planner::per_row_subqueries`]): slower, but right. An EXISTS that is always true
-//! becomes a constant.
+//! becomes a constant. LIMIT, OFFSET and aggregates count for nothing in a subquery of its FROM that does not read the outer row.
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, JoinType, Result};
