@@ -225,6 +225,7 @@ files! {
     types_jsonb_functions,
     types_jsonb_path,
     types_macaddr8,
+    types_met,
     types_money,
     types_network,
     types_numeric,

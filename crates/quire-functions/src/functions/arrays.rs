@@ -87,6 +87,10 @@ pub(super) fn item_then_list(args: &ReturnFieldArgs) -> Result<Field> {
 
 pub(super) fn two_lists(args: &ReturnFieldArgs) -> Result<Field> {
     let item = |i: usize| item_of(args.arg_fields[i].data_type()).cloned().unwrap_or(DataType::Null);
+    // The numbers of an array in quotes keep their own digits.
+    if args.arg_fields.iter().any(|field| field.data_type().is_string()) && (is_decimal(&item(0)) || is_decimal(&item(1))) {
+        return plain(list_of(DataType::LargeBinary));
+    }
     plain(list_of(meet(&item(0), &item(1)).ok_or_else(|| no_function_of("array_cat", args.arg_fields))?))
 }
 

@@ -137,6 +137,8 @@ pub use term::{DOMAIN, FIRST_TERM, NEXT_TERM, TERM, term, with_all_digits};
 
 mod float_extremes;
 pub use float_extremes::float_extreme;
+mod padded_extremes;
+pub use padded_extremes::padded_extreme;
 
 mod aggregates;
 pub use aggregates::OF_REALS;

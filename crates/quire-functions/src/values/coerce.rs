@@ -43,10 +43,9 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ho
         {
             return if is_text(to.ty) { to_text(array, from, to, table, home) } else { Err(mismatch(from, to, table)) };
         }
-        // Text that came from a column of the very type needs no check.
-        if SqlType::of_field(from) == Some(to.ty) && *array.data_type() == wanted && !to.ty.is_document() && to.ty != SqlType::Uuid
-            || to.ty == SqlType::Text
-            || matches!(to.ty, SqlType::Varchar(None) | SqlType::Citext)
+        // A field's note is no proof of a length, a label or a form: a UNION has that of one of its queries.
+        let is_checked = SqlType::of_field(from) == Some(to.ty) && matches!(to.ty, SqlType::Composite(_) | SqlType::Void);
+        if is_checked && *array.data_type() == wanted || to.ty == SqlType::Text || matches!(to.ty, SqlType::Varchar(None) | SqlType::Citext)
         {
             return cast(&array, &wanted).map_err(|_| mismatch(from, to, table));
         }

@@ -102,6 +102,12 @@ fn row_type(function: &Expr, call: &ScalarFunction, input: &DFSchema) -> Option<
     std::iter::once(function).chain(chosen).find_map(of_row)
 }
 
+/// The type of an array's items, also where the functions that made it have not noted that.
+pub(super) fn item_type(array: &Expr, input: &DFSchema) -> Option<SqlType> {
+    let noted = if let Expr::ScalarFunction(call) = array { noted_array(call, input) } else { None };
+    noted.or_else(|| SqlType::of_field(operand_field(array, input).ok()?.as_ref())?.element())
+}
+
 /// The type of the items, where a call gives an array of texts that are of another type.
 fn noted_array(call: &ScalarFunction, input: &DFSchema) -> Option<SqlType> {
     let is_noted = |ty: &SqlType| ty.is_noted_in_arrays();
@@ -111,7 +117,7 @@ fn noted_array(call: &ScalarFunction, input: &DFSchema) -> Option<SqlType> {
             args.iter().find_map(|arg| SqlType::of_field(operand_field(arg, input).ok()?.as_ref()).filter(is_noted))
         }
         ("array_append" | "array_prepend" | "array_cat" | "array_remove" | "array_replace" | "trim_array", args) => {
-            args.iter().find_map(|arg| SqlType::of_field(operand_field(arg, input).ok()?.as_ref())?.element().filter(is_noted))
+            args.iter().find_map(|arg| item_type(arg, input).filter(is_noted))
         }
         (STACKED | LISTED, args) => {
             args.iter().find_map(|arg| if let Expr::ScalarFunction(call) = arg { noted_array(call, input) } else { None })

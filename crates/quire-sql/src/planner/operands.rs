@@ -3,6 +3,7 @@
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
+use datafusion::logical_expr::planner::{PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ReturnFieldArgs};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
@@ -125,18 +126,6 @@ pub(crate) fn is_of_session(value: &ScalarValue, ty: SqlType) -> bool {
     }
 }
 
-/// The type of a literal beside values of a type: nothing is cut or rounded to what they, or their items, have room for.
-pub(crate) fn roomy(ty: SqlType) -> SqlType {
-    match ty {
-        SqlType::Array(item) if matches!(item.ty(), SqlType::Varchar(_) | SqlType::Char(_)) => SqlType::Text.array(),
-        SqlType::Array(item) => roomy(item.ty()).array(),
-        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
-        SqlType::Bit(_) => SqlType::Bit(None),
-        SqlType::Varbit(_) => SqlType::Varbit(None),
-        other => other,
-    }
-}
-
 /// An operator as errors name it, with the types of its operands.
 fn shown_operator(op: &BinaryOperator, left: &Side, right: &Side) -> String {
     let name = |side: &Side| side.sql.map_or_else(|| shown_type(&side.ty), SqlType::name);
@@ -154,6 +143,17 @@ pub(super) fn no_operator(op: &BinaryOperator, left: &Side, right: &Side) -> dat
         SqlError::new("42883", message)
             .with_hint("No operator matches the given name and argument types. You might need to add explicit type casts."),
     )
+}
+
+/// An operation for which we have no plan, if DataFusion may have one. Of operators that it does not know it would say that they are not supported.
+pub(super) fn left_to_planner(raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+    use BinaryOperator as Op;
+    if !matches!(raw.op, Op::Custom(_) | Op::LtDashGt | Op::Question | Op::QuestionPipe | Op::QuestionAnd) {
+        return Ok(PlannerResult::Original(raw));
+    }
+    let side =
+        |expr: Expr| operand_field(&expr, schema).map(|field| Side { ty: field.data_type().clone(), sql: SqlType::of_field(&field), expr });
+    Err(no_operator(&raw.op, &side(raw.left)?, &side(raw.right)?))
 }
 
 pub(super) fn operator_of(op: &BinaryOperator) -> Operator {

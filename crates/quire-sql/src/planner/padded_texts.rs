@@ -10,8 +10,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::string;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Union, lit};
-use quire_functions::functions::{cast_udf, with_blanks};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Union, WindowFunctionDefinition, lit};
+use quire_functions::functions::{cast_udf, over_frames, padded_extreme, with_blanks};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -33,9 +33,20 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, has_one)? {
         return Ok(plan);
     }
+    // The steps of a recursion were planned for the types that its first query had.
+    let is_recursive = contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::RecursiveQuery(_))))?;
+    let mut has_extreme = false;
     let changed = plan.transform_up_throughout(|node| {
+        // What is above hears that `max` gives a `char(n)`.
+        let node = if has_extreme { node.recompute_schema()? } else { node };
         let schema = merge_schema(&node.inputs());
-        rewritten(node, |expr, _| Ok(changed(expr, &schema)))
+        let mut node = rewritten(node, |expr, _| {
+            let expr = if is_recursive { Transformed::no(expr) } else { extreme(expr, &schema) };
+            has_extreme |= expr.transformed;
+            expr.transform_data(|expr| Ok(changed(expr, &schema)))
+        })?;
+        node.transformed |= has_extreme;
+        Ok(node)
     })?;
     Ok(changed.data)
 }
@@ -84,6 +95,24 @@ fn type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
         }
         other => cast_type(other),
     }
+}
+
+/// `min` and `max` of a `char(n)` as those that give one.
+fn extreme(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    let padded = |name: &str, args: &[Expr]| match (name, args) {
+        ("min" | "max", [value]) => match type_of(value, schema)? {
+            SqlType::Char(length) => Some(padded_extreme(name == "max", length)),
+            _ => None,
+        },
+        _ => None,
+    };
+    let replaced = match &mut expr {
+        Expr::AggregateFunction(call) => padded(call.func.name(), &call.params.args).map(|function| call.func = function),
+        Expr::WindowFunction(call) => padded(call.fun.name(), &call.params.args)
+            .map(|function| call.fun = WindowFunctionDefinition::AggregateUDF(over_frames(function))),
+        _ => None,
+    };
+    Transformed::new_transformed(expr, replaced.is_some())
 }
 
 fn changed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {

@@ -24,7 +24,8 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::planner::constant_types::quotient;
 use crate::planner::operands::{
-    Kind, Planned, Side, is_of_session, is_untyped, no_choice, no_operator, of_type, operand_field, operator_of, parameter, roomy, typed,
+    Kind, Planned, Side, is_of_session, is_untyped, left_to_planner, no_choice, no_operator, of_type, operand_field, operator_of,
+    parameter, typed,
 };
 use crate::planner::time_zone_casts::DAY_MICROS;
 use crate::planner::{
@@ -32,6 +33,7 @@ use crate::planner::{
     type_coercion, unnested_arrays, untyped_literals, window_counts, window_keys,
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
+use crate::syntax::type_names::roomy;
 use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
 use crate::values::{Home, MARKED_MIN};
 
@@ -90,7 +92,7 @@ impl ExprPlanner for PgOperators {
                 _ => left,
             }));
         }
-        let Some(kind) = Kind::of(&op) else { return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right })) };
+        let Some(kind) = Kind::of(&op) else { return left_to_planner(RawBinaryExpr { op, left, right }, schema) };
         let (left, right) = (folded(left)?, folded(right)?);
         let (Ok(left_field), Ok(right_field)) = (operand_field(&left, schema), operand_field(&right, schema)) else {
             return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
@@ -132,7 +134,7 @@ impl ExprPlanner for PgOperators {
             Some(expr) => Ok(PlannerResult::Planned(expr)),
             None => match typed_zero(&op, &left, &right, schema) {
                 Some(expr) => Ok(PlannerResult::Planned(expr)),
-                None => Ok(PlannerResult::Original(RawBinaryExpr { op, left: left.expr, right: right.expr })),
+                None => left_to_planner(RawBinaryExpr { op, left: left.expr, right: right.expr }, schema),
             },
         }
     }
@@ -507,11 +509,17 @@ impl PgOperators {
             Ok(Side { ty: field.data_type().clone(), sql: SqlType::of_field(&field), expr: expr.clone() })
         };
         let (mut left, mut right) = (side(left)?, side(right)?);
-        if left.is_list() || right.is_list() || left.is_network() || right.is_network() {
+        // Literals beside others are read later, by `untyped_literals`; beside these the planner would not get so far.
+        let is_read_now = |side: &Side| !(side.is_number() || side.ty.is_string() || side.ty.is_null());
+        if is_read_now(&left) || is_read_now(&right) {
             (left, right) = resolve_literals(Kind::Comparison, &BinaryOperator::Eq, left, right)?;
         }
         if left.is_network() && right.is_network() && left.ty != right.ty {
             (left.expr, right.expr) = (as_type(left.expr, SqlType::Inet), as_type(right.expr, SqlType::Inet));
+        }
+        let numerics = SqlType::NUMERIC.array();
+        if left.ty != right.ty && [&left, &right].iter().all(|side| side.sql.map(roomy) == Some(numerics)) {
+            (left.expr, right.expr) = (as_type(left.expr, numerics), as_type(right.expr, numerics));
         }
         (left, right) = exact_operands::met(&BinaryOperator::Eq, left, right)?;
         Ok(Some(Expr::BinaryExpr(BinaryExpr::new(Box::new(left.expr), operator, Box::new(right.expr)))))

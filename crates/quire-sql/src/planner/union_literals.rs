@@ -14,7 +14,8 @@ use quire_types::SqlType;
 use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::queries_of;
-use crate::planner::operands::{is_of_session, roomy};
+use crate::planner::operands::is_of_session;
+use crate::planner::untyped_literals::fitting;
 use crate::values::Home;
 
 /// The plan with such constants read. Types are not resolved in it yet.
@@ -49,14 +50,13 @@ fn types(node: &LogicalPlan) -> Vec<(usize, SqlType)> {
             Ty::Array(_) | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Tid | Ty::Bool | Ty::Uuid | Ty::Reg(_)
         ) || matches!(ty, Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Float4 | Ty::Float8 | Ty::Numeric { .. } | Ty::Exact(_))
             || matches!(ty, Ty::Date | Ty::Time | Ty::Timetz | Ty::Timestamp | Ty::Timestamptz | Ty::Interval | Ty::Bytea)
-            || matches!(ty, Ty::Composite(_))
+            || matches!(ty, Ty::Enum(_) | Ty::Composite(_))
             || ty.range_over().is_some()
     };
     let column = |at: usize| {
         let fields: Vec<&Field> = queries.iter().filter_map(|input| Some(input.schema().fields().get(at)?.as_ref())).collect();
         let ty = document_among(fields.iter().copied()).or_else(|| fields.iter().copied().filter_map(SqlType::of_field).find(is_read))?;
-        let is_numeric = matches!(ty, SqlType::Numeric { .. } | SqlType::Exact(_));
-        Some((at, if is_numeric { SqlType::NUMERIC } else { roomy(ty) }))
+        Some((at, ty))
     };
     (0..queries.first().map_or(0, |first| first.schema().fields().len())).filter_map(column).collect()
 }
@@ -74,6 +74,7 @@ fn read(input: Arc<LogicalPlan>, types: &[(usize, SqlType)]) -> Result<Arc<Logic
     for &(at, ty) in types {
         let name = exprs[at].schema_name().to_string();
         if let Expr::Literal(value @ ScalarValue::Utf8(Some(_)), None) = exprs[at].clone().unalias() {
+            let ty = fitting(&value, ty);
             let literal = if is_of_session(&value, ty) {
                 cast_udf().call(vec![Expr::Literal(value, None), lit(ty.name())])
             } else {

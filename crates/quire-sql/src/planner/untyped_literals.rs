@@ -15,15 +15,18 @@ use quire_optimizer::contains_expression;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
+use crate::planner::column_origins::item_type;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::operands::{is_of_session, operand_field, roomy};
+use crate::planner::operands::{is_of_session, operand_field};
+use crate::syntax::type_names::roomy;
 use crate::values::Home;
 
 /// Functions that give one of their arguments.
 const CHOOSING: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 
 /// Functions that take an array and items for it.
-const OF_ITEMS: [&str; 6] = ["array_append", "array_prepend", "array_replace", "array_remove", "array_position", "array_positions"];
+const OF_ITEMS: [&str; 7] =
+    ["array_cat", "array_append", "array_prepend", "array_replace", "array_remove", "array_position", "array_positions"];
 
 /// The plan with such literals in their types. Types are not resolved in it yet.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -63,6 +66,28 @@ fn sought(expr: &Expr) -> Option<SqlType> {
 
 fn takes_untyped_item(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(ScalarFunction { func, args }) if OF_ITEMS.contains(&func.name()) && args.iter().any(is_untyped))
+}
+
+/// Gives the literals that a function takes as items the type of its array's, if the function cannot tell how that is read: it would round numbers, and
+/// take uuids, enums and documents for texts.
+fn read_items(name: &str, args: &mut [Expr], schema: &DFSchema) -> Result<()> {
+    let (array, items) = match (name, args) {
+        ("array_prepend", [item, array]) => (array, vec![item]),
+        ("array_cat", [items, array]) if is_untyped(items) => (array, vec![items]),
+        ("array_replace", [array, old, new]) => (array, vec![old, new]),
+        (_, [array, item, ..]) => (array, vec![item]),
+        _ => return Ok(()),
+    };
+    let item = item_type(array, schema);
+    let noted = item.filter(|ty| matches!(ty, SqlType::Uuid | SqlType::Enum(_)) || ty.is_document());
+    let ty = match name {
+        "array_cat" => noted.map(SqlType::array),
+        _ => noted.or(item.filter(|ty| matches!(ty, SqlType::Numeric { .. } | SqlType::Exact(_)))),
+    };
+    for item in items {
+        *item = read(std::mem::take(item), ty)?;
+    }
+    Ok(())
 }
 
 /// Literals among numerics, or beside an array of them, as numbers with their own digits. Others stay as they are.
@@ -140,9 +165,9 @@ pub(super) fn in_results(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 /// An expression with the literals that are its own operands in their types.
 fn typed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     if takes_untyped_item(&expr)
-        && let Expr::ScalarFunction(ScalarFunction { args, .. }) = &mut expr
+        && let Expr::ScalarFunction(ScalarFunction { func, args }) = &mut expr
     {
-        *args = among_numerics(std::mem::take(args), schema)?;
+        read_items(func.name(), args, schema)?;
         return Ok(Transformed::yes(expr));
     }
     if let ty @ Some(_) = sought(&expr)
@@ -183,13 +208,21 @@ fn read(expr: Expr, ty: Option<SqlType>) -> Result<Expr> {
     if let (SqlType::Numeric { .. }, Some(number)) = (ty, as_written(value)) {
         return Ok(lit(number));
     }
-    let ty = roomy(ty);
+    let ty = fitting(value, ty);
     if is_of_session(value, ty) {
         return Ok(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(cast_udf()), vec![expr, lit(ty.name())])));
     }
     // Who chooses among them asks again what they are.
     let noted = (ty == SqlType::Citext || ty.is_bits()).then(|| FieldMetadata::from(&ty.field("", true)));
     Ok(Expr::Literal(cast_scalar(value, ty, &Home::unknown())?, noted))
+}
+
+/// The type of a literal beside values of a type. An array of numerics with digits meets none of another type, so a literal has that very type if
+/// it shows the same in it: `coalesce(prices, '{}')`.
+pub(super) fn fitting(literal: &ScalarValue, ty: SqlType) -> SqlType {
+    let cast = |value: &ScalarValue, ty: SqlType| cast_scalar(value, ty, &Home::unknown()).ok();
+    let is_same = || Some(cast(&cast(literal, ty)?, roomy(ty))? == cast(literal, roomy(ty))?);
+    if matches!(ty.element(), Some(SqlType::Numeric { .. })) && is_same() == Some(true) { ty } else { roomy(ty) }
 }
 
 /// A number as it would be without quotes, if 128 bits have room for it.

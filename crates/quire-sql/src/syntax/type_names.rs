@@ -199,3 +199,15 @@ pub(crate) fn custom_type(name: &ObjectName, modifiers: &[String]) -> Result<Sql
     }
     Err(SqlError::new("42704", format!("type \"{name}\" does not exist")))
 }
+
+/// The type of a literal beside values of a type: nothing is cut or rounded to what they, or their items, have room for.
+pub(crate) fn roomy(ty: SqlType) -> SqlType {
+    match ty {
+        SqlType::Array(item) if matches!(item.ty(), SqlType::Varchar(_) | SqlType::Char(_)) => SqlType::Text.array(),
+        SqlType::Array(item) => roomy(item.ty()).array(),
+        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
+        SqlType::Bit(_) => SqlType::Bit(None),
+        SqlType::Varbit(_) => SqlType::Varbit(None),
+        other => other,
+    }
+}

@@ -3,14 +3,14 @@
 //! A `numeric(12,2)` is a decimal to Arrow, a `uuid` bytes; what they are besides is noted with them, and the planner takes no list in which one
 //! row has a note and another has none, or another one.
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, UnaryOperator, Value, Values};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, UnaryOperator, Value, Values};
 use quire_functions::functions::written_scale;
 use quire_types::SqlType;
 
 use crate::syntax::ast::{call, is_row};
-use crate::syntax::casts::{cast, cast_parts, cast_to};
+use crate::syntax::casts::{ast_type, cast, cast_parts, cast_to};
 use crate::syntax::column_names::is_column;
-use crate::syntax::type_names::sql_type;
+use crate::syntax::type_names::{roomy, sql_type};
 use crate::syntax::user_calls::may_vary;
 
 /// More rows are data that a program has written out, and to plan a query for each would take longer than all the rest.
@@ -41,7 +41,8 @@ pub(crate) fn agree(values: &mut Values) {
             values.rows.iter_mut().for_each(|row| row[column] = cast(row[column].clone(), data_type.clone()));
             continue;
         }
-        if values.rows.iter().any(|row| is_exact(&row[column])) || have_other_digits(values, column) || would_be_rounded(values, column) {
+        let has_long = values.rows.iter().any(|row| is_exact(&row[column])) || has_wide_among_others(values, column);
+        if has_long || have_other_digits(values, column) || would_be_rounded(values, column) {
             let numbers = values.rows.iter_mut().map(|row| &mut row[column]).filter(|item| of_item(item).0 != Said::Null);
             for item in numbers {
                 let number = if is_quoted(item) { cast_to(item.clone(), SqlType::NUMERIC) } else { item.clone() };
@@ -51,8 +52,12 @@ pub(crate) fn agree(values: &mut Values) {
         }
         let said: Vec<Said> = values.rows.iter().map(|row| of_item(&row[column]).0).collect();
         if let Some(data_type) = of_read(values, column) {
-            for (row, _) in values.rows.iter_mut().zip(&said).filter(|(_, said)| matches!(said, Said::Quoted | Said::Null)) {
-                row[column] = cast(row[column].clone(), data_type.clone());
+            let ty = sql_type(&data_type);
+            for (row, said) in values.rows.iter_mut().zip(&said) {
+                let is_other = of_item(&row[column]).1.is_some_and(|own| sql_type(own) != ty);
+                if is_other || matches!(said, Said::Quoted | Said::Null) {
+                    row[column] = cast(row[column].clone(), data_type.clone());
+                }
             }
             continue;
         }
@@ -153,6 +158,15 @@ fn have_other_digits(values: &Values, column: usize) -> bool {
     has_casts || known.next().is_some_and(|first| known.any(|other| other != first))
 }
 
+/// Whether a numeric of more digits than 128 bits have room for stands beside numbers of another type.
+fn has_wide_among_others(values: &Values, column: usize) -> bool {
+    let items = || values.rows.iter().map(|row| &row[column]).filter(|item| of_item(item).0 != Said::Null);
+    let wide = items().map(|item| of_item(item).0).find(|said| matches!(said, Said::Noted(SqlType::Exact(_))));
+    wide.is_some_and(|wide| {
+        items().any(|item| of_item(item).0 != wide) && items().all(|item| may_be_number(item) && of_item(item).0 != Said::Unknown)
+    })
+}
+
 /// Whether literals in quotes stand beside nothing but numerics with digits and NULLs: the planner would give them those digits.
 fn would_be_rounded(values: &Values, column: usize) -> bool {
     let items = || values.rows.iter().map(|row| of_item(&row[column]).0).filter(|said| *said != Said::Null);
@@ -199,20 +213,29 @@ fn is_exact(item: &Expr) -> bool {
 }
 
 /// The type of a column of dates, truths, arrays and their kind, of which others than the first may be written in quotes alone:
-/// `(date '2025-01-01'), ('2025-01-02')`.
+/// `(date '2025-01-01'), ('2025-01-02')`. What one row is cut or rounded to does not hold for the others.
 fn of_read(values: &Values, column: usize) -> Option<DataType> {
-    let mut types = values.rows.iter().filter_map(|row| of_item(&row[column]).1);
-    let first = types.next()?;
-    let ty = sql_type(first).ok()?;
+    let items = || values.rows.iter().map(|row| of_item(&row[column]));
+    let types = || items().filter_map(|(_, ty)| ty).map(sql_type);
+    let ty = types().next()?.ok()?;
     let is_read = match ty {
         SqlType::Date | SqlType::Time | SqlType::Timetz | SqlType::Timestamp | SqlType::Timestamptz | SqlType::Interval | SqlType::Bool => {
             true
         }
         SqlType::Array(_) | SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Money | SqlType::Tid => true,
-        SqlType::Bytea => true,
+        SqlType::Bytea | SqlType::Bit(_) | SqlType::Varbit(_) => true,
         _ => ty.range_over().is_some(),
     };
-    (is_read && types.all(|other| sql_type(other) == Ok(ty))).then(|| first.clone())
+    if !is_read || !types().all(|other| other.map(roomy) == Ok(roomy(ty))) {
+        return None;
+    }
+    if types().all(|other| other == Ok(ty)) && items().all(|(said, _)| said != Said::Quoted) {
+        return items().find_map(|(_, data_type)| data_type.cloned());
+    }
+    Some(match ty.element() {
+        Some(SqlType::Varchar(_)) => DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(DataType::Varchar(None)), None)),
+        _ => ast_type(roomy(ty)),
+    })
 }
 
 /// Whether a type takes any text as it is.
