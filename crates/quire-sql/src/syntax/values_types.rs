@@ -167,11 +167,12 @@ fn has_wide_among_others(values: &Values, column: usize) -> bool {
     })
 }
 
-/// Whether literals in quotes stand beside nothing but numerics with digits and NULLs: the planner would give them those digits.
+/// Whether literals in quotes stand beside numerics with digits, and nothing else but numbers and NULLs: the planner would give them those digits.
 fn would_be_rounded(values: &Values, column: usize) -> bool {
     let items = || values.rows.iter().map(|row| of_item(&row[column]).0).filter(|said| *said != Said::Null);
     let has_digits = |said: Said| matches!(said, Said::Noted(SqlType::Numeric { .. } | SqlType::Exact(_)));
-    items().any(has_digits) && items().any(|said| said == Said::Quoted) && items().all(|said| has_digits(said) || said == Said::Quoted)
+    let is_number = |item: &Expr| of_item(item).0 != Said::Unknown && (is_quoted(item) || may_be_number(item));
+    items().any(has_digits) && items().any(|said| said == Said::Quoted) && values.rows.iter().all(|row| is_number(&row[column]))
 }
 
 /// The type of a column in which other numbers stand beside floats: `(0.1::real), (0.2)`. The planner would make numerics of them.
