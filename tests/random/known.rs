@@ -103,9 +103,7 @@ const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
     ("no LIKE for bytes", &["bytea"], &["LIKE"]),
     ("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("]),
     ("an array that is a parameter is of its own kind in VALUES", &["uuid[]", "mood[]"], &["(VALUES ({A}), "]),
-    ("a parameter that is looked for among networks is an inet, and they are not", &["cidr"], &["{a} IN (v"]),
     ("coalesce of a literal and a row is a text", &["pair"], &["coalesce({a}, v)"]),
-    ("PL/pgSQL cuts an argument that is declared a bit to one", &["bit(2)"], &["plpgsql"]),
 ];
 
 /// Why a statement of `every_type` may differ for a type, if it may.

@@ -24,15 +24,15 @@ use super::regexp;
 use crate::SqlError;
 use crate::values::{Arrays, Dimension, Shape};
 
-use Kind::{Any, Int4};
+use Kind::{Any, Int4, Searched};
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let int4 = Gives::Is(Int4);
     vec![
-        Function::udf("array_position", vec![form(&[Kind::Array, Any], int4, position), form(&[Kind::Array, Any, Int4], int4, position)]),
-        Function::udf("array_positions", vec![form(&[Kind::Array, Any], Gives::List(Int4), positions)]),
-        Function::udf("array_remove", vec![form(&[Kind::Array, Any], Gives::By(list_then_item), remove)]),
-        Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], Gives::By(list_then_items), replace)]),
+        Function::udf("array_position", vec![form(&[Searched, Any], int4, position), form(&[Searched, Any, Int4], int4, position)]),
+        Function::udf("array_positions", vec![form(&[Searched, Any], Gives::List(Int4), positions)]),
+        Function::udf("array_remove", vec![form(&[Searched, Any], Gives::By(list_then_item), remove)]),
+        Function::udf("array_replace", vec![form(&[Searched, Any, Any], Gives::By(list_then_items), replace)]),
     ]
 }
 

@@ -12,6 +12,7 @@ use quire_types::SqlType;
 
 use super::arithmetic::common;
 use super::exact::is_exact;
+use super::kindred::kindred;
 use super::native::{Call, is_decimal, is_text, no_function_of, plain, sql_error};
 use super::{array_joining, array_making, array_measures, array_search, array_text};
 use crate::values::{Arrays, Home, ITEMS_MAX, Shape, too_many_items};
@@ -48,6 +49,9 @@ pub(super) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
     if is_text(item) && is_text(other) {
         return Some(DataType::Utf8View);
     }
+    if let Some(ty) = kindred(&[item.clone(), other.clone()]) {
+        return Some(ty.arrow());
+    }
     if is_exact(item) || is_exact(other) {
         let other = if is_exact(item) { other } else { item };
         return if other.is_floating() { Some(DataType::Float64) } else { other.is_numeric().then_some(DataType::LargeBinary) };
@@ -65,9 +69,17 @@ pub(super) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
 
 fn met(args: &ReturnFieldArgs, list: usize, item: usize) -> Result<Field> {
     let refused = || no_function_of("array function", args.arg_fields);
-    let list_type = args.arg_fields[list].data_type();
-    let item_type = if *list_type == DataType::Null { &DataType::Null } else { item_of(list_type).ok_or_else(refused)? };
-    plain(list_of(meet(item_type, args.arg_fields[item].data_type()).ok_or_else(refused)?))
+    plain(list_of(item_for(args.arg_fields[list].data_type(), args.arg_fields[item].data_type()).ok_or_else(refused)?))
+}
+
+/// The type at which an array's items meet a value. An array in quotes is one of such values, and its numbers keep their own digits.
+fn item_for(list: &DataType, value: &DataType) -> Option<DataType> {
+    match list {
+        DataType::Utf8 if is_decimal(value) => Some(DataType::LargeBinary),
+        DataType::Utf8 if value.is_null() => Some(DataType::Utf8View),
+        DataType::Utf8 | DataType::Null => meet(&DataType::Null, value),
+        list => meet(item_of(list)?, value),
+    }
 }
 
 pub(super) fn list_then_item(args: &ReturnFieldArgs) -> Result<Field> {
@@ -136,8 +148,8 @@ pub(super) fn arrays_of(array: &ArrayRef) -> Result<Arrays> {
 
 /// The arrays in the first argument and the value in another, in the type that they meet at.
 pub(super) fn list_and_value(call: &Call, value: usize) -> Result<(Arrays, ArrayRef)> {
-    let item = item_of(call.arrays[0].data_type()).cloned().unwrap_or(DataType::Null);
-    let ty = meet(&item, call.fields[value].data_type()).ok_or_else(|| no_function_of("array function", call.fields))?;
+    let ty = item_for(call.fields[0].data_type(), call.fields[value].data_type());
+    let ty = ty.ok_or_else(|| no_function_of("array function", call.fields))?;
     Ok((list_as(call, 0, &ty)?, values_as(&call.arrays[value], &ty, call.home)?))
 }
 

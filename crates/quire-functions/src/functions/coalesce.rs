@@ -25,12 +25,17 @@ use super::clock::home_of;
 use super::compared_keys::compared_keys;
 use super::exact::{exact, is_exact};
 use super::jsonb::as_document;
+use super::kindred::kindred;
 use super::native::sql_error;
 use crate::SqlError;
 use crate::values::cast_to;
 
-/// The type that the result has if some arguments are numerics with all their digits, and others are not: that one, or double precision.
+/// The type that the result has if some arguments are numerics with all their digits, and others are not: that one, or double precision. Likewise
+/// if they are of kindred types.
 fn mixed(given: &[DataType]) -> Option<DataType> {
+    if let Some(ty) = kindred(given) {
+        return Some(ty.arrow());
+    }
     if !given.iter().any(is_exact) || given.iter().all(|ty| is_exact(ty) || ty.is_null()) {
         return None;
     }
@@ -163,7 +168,10 @@ impl ScalarUDFImpl for Choosing {
         let fields = args.iter().map(|arg| Ok(arg.to_field(info.schema())?.1)).collect::<Result<Vec<_>>>()?;
         let args = match mixed(&types_of(&fields)) {
             Some(DataType::LargeBinary) => args.into_iter().map(exact).collect::<Result<_>>()?,
-            Some(_) => args.into_iter().map(|arg| cast_udf().call(vec![arg, lit(SqlType::Float8.name())])).collect(),
+            Some(ty) => {
+                let name = SqlType::of_arrow(&ty).unwrap_or(SqlType::Float8).name();
+                args.into_iter().map(|arg| cast_udf().call(vec![arg, lit(name.as_str())])).collect()
+            }
             None => args,
         };
         Ok(match (document_among(fields.iter().map(|field| field.as_ref())), self.inner.simplify(args, info)?) {

@@ -150,6 +150,8 @@ mod macaddr;
 mod string_agg;
 mod text_search;
 pub use coalesce::document_among;
+mod kindred;
+pub use kindred::kindred;
 mod moving_frames;
 pub use moving_frames::over_frames;
 mod ordered_set_aggregates;

@@ -76,6 +76,8 @@ pub(super) enum Kind {
     Any,
     /// An array of anything.
     Array,
+    /// Likewise, or one in quotes, whose type is told by the value that is looked for in it.
+    Searched,
 }
 
 impl Kind {
@@ -111,7 +113,7 @@ impl Kind {
             Kind::Macaddr8 => SqlType::Macaddr8,
             Kind::Exact => SqlType::NUMERIC,
             Kind::Of(ty) => ty,
-            Kind::Numeric | Kind::Range | Kind::Multirange | Kind::Any | Kind::Array => return None,
+            Kind::Numeric | Kind::Range | Kind::Multirange | Kind::Any | Kind::Array | Kind::Searched => return None,
         })
     }
 
@@ -122,8 +124,8 @@ impl Kind {
         let list = matches!(ty, DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(_, _));
         match (self, ty) {
             (Kind::Any, _) => return Some(20),
-            (Kind::Array, DataType::Null) => return Some(1),
-            (Kind::Array, _) => return list.then_some(0),
+            (Kind::Array | Kind::Searched, DataType::Null) | (Kind::Searched, DataType::Utf8) => return Some(1),
+            (Kind::Array | Kind::Searched, _) => return list.then_some(0),
             (_, DataType::Null) => return Some(1),
             _ if list => return None,
             (Kind::Exact, DataType::LargeBinary) => return Some(0),
@@ -177,7 +179,7 @@ impl Kind {
     /// The argument in this type.
     fn convert(self, array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef> {
         let to = match self {
-            Kind::Any | Kind::Array | Kind::Range | Kind::Multirange => return Ok(array.clone()),
+            Kind::Any | Kind::Array | Kind::Searched | Kind::Range | Kind::Multirange => return Ok(array.clone()),
             Kind::Numeric => match array.data_type() {
                 DataType::Decimal128(_, _) => return Ok(array.clone()),
                 ty if is_int(ty) => SqlType::Numeric { precision: 38, scale: 0 },

@@ -210,7 +210,7 @@ fn rows_wanted(into: Option<&Into>, changes_rows: bool) -> usize {
 /// Types that the planner tells apart no better than PostgreSQL's users.
 fn kind(ty: SqlType) -> SqlType {
     match ty {
-        SqlType::Varchar(_) | SqlType::Char(_) => SqlType::Text,
+        SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name => SqlType::Text,
         SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
         SqlType::Bit(_) => SqlType::Bit(None),
         SqlType::Varbit(_) => SqlType::Varbit(None),

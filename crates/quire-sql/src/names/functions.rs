@@ -55,7 +55,7 @@ const ANY_RANGE: [u32; 2] = [3831, 5080];
 const ANY_MULTIRANGE: [u32; 2] = [4537, 4538];
 const ANY_COMPATIBLE: [u32; 5] = [5077, 5078, ANY_COMPATIBLE_NON_ARRAY, 5080, 4538];
 /// Each becomes those after it without being asked.
-const WIDER: [SqlType; 6] = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::NUMERIC, SqlType::Float4, SqlType::Float8];
+pub(super) const WIDER: [SqlType; 6] = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::NUMERIC, SqlType::Float4, SqlType::Float8];
 const ANY: u32 = 2276;
 pub(crate) const BPCHAR: u32 = 1042;
 /// Numbers that are names of things.

@@ -1,6 +1,7 @@
 //! `JOIN … USING` and `NATURAL JOIN`, written out.
 //!
-//! Such a join gives one column for the two that it compares: the left one's, of a right join the right one's, of a full join whichever is there.
+//! Such a join gives one column for the two that it compares: the left one's, of a right join the right one's, of a full join whichever is there;
+//! of numbers or moments of two types it has the wider one.
 //! The planner knows that in a select list only, and takes such a name elsewhere for ambiguous or, within a subquery, for a column of the query
 //! around it. So the condition is written as ON, the name of such a column as what it stands for, and `*` as the columns in their order.
 //!
@@ -14,19 +15,23 @@ use datafusion::sql::sqlparser::ast::{
     ObjectName, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor, TableWithJoins,
     VisitorMut,
 };
+use quire_functions::functions::kindred;
 use quire_types::{SqlType, TypeId};
 use quire_walk::VisitMut;
 
+use crate::names::functions::WIDER;
 use crate::names::resolver::Resolver;
 use crate::names::rows_in_changes::returned;
 use crate::names::unnested_rows;
 use crate::names::whole_rows::name_of;
 use crate::postgres::relations;
 use crate::syntax::ast::{call, constraint, constraint_mut};
+use crate::syntax::casts::cast_to;
 use crate::syntax::column_names::{column_name, derived_names, item_name, marked};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::set_returning::{declared_column, gives_members, has_one_column};
+use crate::syntax::type_names::roomy;
 
 /// Writes such joins out in all queries of a statement whose relations have their schemas.
 pub(crate) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>) {
@@ -64,7 +69,39 @@ struct Column {
     name: String,
     /// What stands for it.
     expr: Expr,
+    /// Known of a table's and a view's.
+    ty: Option<SqlType>,
     is_merged: bool,
+}
+
+/// The one column for the two that a join compares.
+fn merged_column(left: Column, operator: &JoinOperator, right: Column) -> Column {
+    let common = left.ty.zip(right.ty).filter(|(left, right)| left != right).and_then(|(left, right)| wider(left, right));
+    let given = match operator {
+        JoinOperator::FullOuter(_) => {
+            let ty = common.or(left.ty.filter(|ty| right.ty == Some(*ty)));
+            Column { expr: call("coalesce", vec![left.expr, right.expr]), ty, ..left }
+        }
+        JoinOperator::Right(_) | JoinOperator::RightOuter(_) => right,
+        // Either would do, and this one needs no cast.
+        JoinOperator::Join(_) | JoinOperator::Inner(_) if common.is_some() && right.ty == common => right,
+        _ => left,
+    };
+    let expr = match common {
+        Some(common) if given.ty.map(roomy) != Some(common) => cast_to(given.expr, common),
+        _ => given.expr,
+    };
+    Column { name: given.name, expr, ty: common.or(given.ty), is_merged: true }
+}
+
+/// Of two types of numbers, of moments, or kindred ones, the one that the other becomes.
+fn wider(one: SqlType, other: SqlType) -> Option<SqlType> {
+    let among = |types: &[SqlType]| {
+        let place = |ty: SqlType| types.iter().position(|listed| *listed == roomy(ty));
+        Some(types[place(one)?.max(place(other)?)])
+    };
+    let moments = [SqlType::Date, SqlType::Timestamp, SqlType::Timestamptz];
+    among(&WIDER).or_else(|| among(&moments)).or_else(|| kindred(&[one.arrow(), other.arrow()]))
 }
 
 fn position(columns: &[Column], name: &str) -> Option<usize> {
@@ -103,7 +140,7 @@ impl Written<'_> {
 
     /// Puts what columns stand for where an expression names them by themselves, also within its subqueries.
     pub(super) fn name_columns(&mut self, within: &mut Expr, columns: &[(String, Expr)]) {
-        let merged = |(name, expr): &(String, Expr)| Column { name: name.clone(), expr: expr.clone(), is_merged: true };
+        let merged = |(name, expr): &(String, Expr)| Column { name: name.clone(), expr: expr.clone(), ty: None, is_merged: true };
         self.name_merged(within, &columns.iter().map(merged).collect::<Vec<_>>());
     }
 
@@ -202,12 +239,17 @@ impl Written<'_> {
 
     fn relation(&mut self, factor: &mut TableFactor) -> Option<Vec<Column>> {
         let is_listed = matches!(factor, TableFactor::Derived { subquery, .. } if derived_names(&subquery.body).is_some());
+        let mut types = vec![];
         let (name, named, known) = match factor {
             TableFactor::Table { name, alias, args: None, .. } => {
                 let bare = name.0.last()?.as_ident()?;
                 let known = match name.0.len() {
                     1 => self.withs.iter().rev().flatten().find(|(with, _)| *with == fold(bare))?.1.clone()?,
-                    _ => self.of_catalog(name)?,
+                    _ => {
+                        let names;
+                        (names, types) = self.of_catalog(name)?.into_iter().unzip();
+                        names
+                    }
                 };
                 let named = alias.as_ref().map(|alias| alias.columns.clone()).unwrap_or_default();
                 (alias.as_ref().map_or(bare, |alias| &alias.name).clone(), named, known)
@@ -254,22 +296,22 @@ impl Written<'_> {
                 before => Ident::with_quote('"', format!("{column}:{before}")),
             };
             let expr = Expr::CompoundIdentifier(vec![name.clone(), own]);
-            Column { name: column, expr, is_merged: false }
+            Column { name: column, expr, ty: types.get(at).copied().flatten(), is_merged: false }
         });
         Some(columns.collect())
     }
 
-    fn of_catalog(&self, name: &ObjectName) -> Option<Vec<String>> {
+    fn of_catalog(&self, name: &ObjectName) -> Option<Vec<(String, Option<SqlType>)>> {
         if let Ok((Some(schema), relation)) = split(name)
             && let Some(relation) = relations::find(&schema, &relation)
         {
-            return Some(relation.columns.iter().map(|column| column.name.to_string()).collect());
+            return Some(relation.columns.iter().map(|column| (column.name.to_string(), None)).collect());
         }
         if let Some(table) = self.resolver.find_table(name).ok()? {
-            return Some(table.columns.iter().map(|column| column.name.clone()).collect());
+            return Some(table.columns.iter().map(|column| (column.name.clone(), Some(column.ty))).collect());
         }
         let view = self.resolver.find_view(name).ok()??;
-        Some(view.columns.iter().map(|(name, _)| name.clone()).collect())
+        Some(view.columns.iter().map(|(name, ty)| (name.clone(), Some(*ty))).collect())
     }
 
     /// The columns of a join, which is written out.
@@ -290,14 +332,9 @@ impl Written<'_> {
         };
         let (mut merged, mut equal) = (vec![], vec![]);
         for name in names {
-            let (a, b) = (left.remove(position(&left, &name)?).expr, right.remove(position(&right, &name)?).expr);
-            equal.push(Expr::BinaryOp { left: Box::new(a.clone()), op: BinaryOperator::Eq, right: Box::new(b.clone()) });
-            let expr = match operator {
-                JoinOperator::Right(_) | JoinOperator::RightOuter(_) => b,
-                JoinOperator::FullOuter(_) => call("coalesce", vec![a, b]),
-                _ => a,
-            };
-            merged.push(Column { name, expr, is_merged: true });
+            let (a, b) = (left.remove(position(&left, &name)?), right.remove(position(&right, &name)?));
+            equal.push(Expr::BinaryOp { left: Box::new(a.expr.clone()), op: BinaryOperator::Eq, right: Box::new(b.expr.clone()) });
+            merged.push(merged_column(a, operator, b));
         }
         *constraint_mut(operator)? = JoinConstraint::On(all_of(equal.into_iter(), BinaryOperator::And));
         Some(merged.into_iter().chain(left).chain(right).collect())
@@ -370,7 +407,9 @@ fn numbered(mut columns: Vec<String>, with_ordinality: bool) -> Vec<String> {
 /// A column of a select list, with its name if it would have another.
 fn named(expr: Expr, name: Option<&str>) -> SelectItem {
     match name {
-        Some(name) if matches!(expr, Expr::Function(_)) => SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', name) },
+        Some(name) if matches!(expr, Expr::Function(_) | Expr::Cast { .. }) => {
+            SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', name) }
+        }
         _ => SelectItem::UnnamedExpr(expr),
     }
 }

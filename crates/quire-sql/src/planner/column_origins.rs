@@ -13,6 +13,7 @@ use quire_types::{Reg, SqlType, TableDef};
 use crate::base::result::WireType;
 use crate::names::reg_casts::given_by_name;
 use crate::planner::operands::operand_field;
+use crate::planner::scalar_subqueries::query_of;
 use crate::planner::type_coercion::CHOOSING;
 use crate::planner::wire_type::wire_type;
 use crate::postgres::relations::FIELD_CATALOG_TYPE;
@@ -79,6 +80,7 @@ pub(crate) fn text_of_union(plan: &LogicalPlan, column: usize) -> Option<SqlType
             Some(if types.len() == union.inputs.len() && types.iter().all(|ty| *ty == first) { first } else { without_length(first) })
         }
         LogicalPlan::Subquery(lateral) => text_of_union(&lateral.subquery, column),
+        LogicalPlan::Projection(list) if let Some(query) = query_of(uncast(list.expr.get(column)?)) => text_of_union(query, 0),
         _ => passed_on(plan, column).and_then(|(input, column)| text_of_union(input, column)),
     }
 }

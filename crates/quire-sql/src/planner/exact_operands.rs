@@ -5,9 +5,7 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{ScalarFunction, WindowFunction};
-use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, WindowFrame, WindowFrameUnits, cast,
-};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, WindowFrame, WindowFrameUnits, cast};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{cast_udf, exact, is_exact, operator_call};
 use quire_types::SqlType;
@@ -101,30 +99,6 @@ pub(super) fn as_number(expr: Expr, given: &DataType, wanted: &DataType) -> Resu
         DataType::Float64 if given.is_numeric() && given != wanted => cast(expr, wanted.clone()),
         _ => expr,
     })
-}
-
-/// A plan's rows, with those columns as numbers of another type.
-pub(super) fn with_columns(plan: LogicalPlan, wanted: &[Option<DataType>]) -> Result<LogicalPlan> {
-    let given: Vec<DataType> = plan.schema().fields().iter().map(|field| field.data_type().clone()).collect();
-    let differs = |(given, wanted): (&DataType, &Option<DataType>)| match wanted {
-        Some(DataType::LargeBinary) => given.is_numeric(),
-        Some(DataType::Float64) => given != &DataType::Float64 && (given.is_numeric() || is_exact(given)),
-        _ => false,
-    };
-    if !given.iter().zip(wanted).any(differs) {
-        return Ok(plan);
-    }
-    let columns = plan.schema().columns().into_iter().zip(&given).zip(wanted).map(|((column, given), wanted)| {
-        let expr = Expr::Column(column.clone());
-        match wanted {
-            Some(wanted) if differs((given, &Some(wanted.clone()))) => {
-                Ok(as_number(expr, given, wanted)?.alias_qualified(column.relation, column.name))
-            }
-            _ => Ok(expr),
-        }
-    });
-    let columns = columns.collect::<Result<Vec<_>>>()?;
-    LogicalPlanBuilder::from(plan).project(columns)?.build()
 }
 
 /// The operator that a function stands for, or an expression of the planner's is.

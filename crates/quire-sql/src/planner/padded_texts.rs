@@ -9,8 +9,11 @@ use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::string;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Union, WindowFunctionDefinition, lit};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, WindowFunctionDefinition, lit,
+};
 use quire_functions::functions::{cast_udf, over_frames, padded_extreme, with_blanks};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
@@ -43,7 +46,7 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         let mut node = rewritten(node, |expr, _| {
             let expr = if is_recursive { Transformed::no(expr) } else { extreme(expr, &schema) };
             has_extreme |= expr.transformed;
-            expr.transform_data(|expr| Ok(changed(expr, &schema)))
+            expr.transform_data(|expr| changed(expr, &schema))
         })?;
         node.transformed |= has_extreme;
         Ok(node)
@@ -53,7 +56,7 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Likewise an expression by itself, over these columns.
 pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
-    Ok(expr.transform_up(|expr| Ok(changed(expr, schema)))?.data)
+    Ok(expr.transform_up(|expr| changed(expr, schema))?.data)
 }
 
 /// The plan with `text` for each `char(n)` that a UNION puts below a `text` or `varchar`. The planner takes the last query's type, and all would be padded.
@@ -115,7 +118,7 @@ fn extreme(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     Transformed::new_transformed(expr, replaced.is_some())
 }
 
-fn changed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+fn changed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_changed = match &mut expr {
         Expr::Like(like) => !is_blind(&like.pattern) && pad(&mut like.expr, schema),
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
@@ -129,9 +132,26 @@ fn changed(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             let values = call.args.iter_mut().skip(usize::from(call.func.name() != "concat"));
             values.map(|value| usize::from(pad(value, schema))).sum::<usize>() > 0
         }
+        Expr::InSubquery(InSubquery { expr, subquery, .. }) | Expr::SetComparison(SetComparison { expr, subquery, .. }) => {
+            trim_sought(expr, subquery, schema)?
+        }
         other => trim(compared(other), schema),
     };
-    Transformed::new_transformed(expr, is_changed)
+    Ok(Transformed::new_transformed(expr, is_changed))
+}
+
+/// Takes the blanks off what is looked for among a subquery's `char(n)`, or off the `varchar` among which one is looked for.
+fn trim_sought(sought: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Result<bool> {
+    let rows = subquery.subquery.schema().clone();
+    let [column] = &rows.columns()[..] else { return Ok(false) };
+    let mut among = Expr::Column(column.clone());
+    let types = vec![type_of(sought, schema), type_of(&among, &rows)];
+    let is_changed = trim_of(vec![sought, &mut among], types);
+    if !matches!(among, Expr::Column(_)) {
+        let trimmed = LogicalPlanBuilder::from(subquery.subquery.clone()).project([among.alias(&column.name)])?;
+        subquery.subquery = Arc::new(trimmed.build()?);
+    }
+    Ok(is_changed)
 }
 
 /// Whether a pattern cannot tell if there are blanks at the end: scans know what to do with `c LIKE 'a%'`.
@@ -149,7 +169,11 @@ fn pad(value: &mut Expr, schema: &DFSchema) -> bool {
 
 /// Takes the blanks off constants and `varchar` that are compared with a `char(n)`.
 fn trim(operands: Vec<&mut Expr>, schema: &DFSchema) -> bool {
-    let types: Vec<Option<SqlType>> = operands.iter().map(|operand| type_of(operand, schema)).collect();
+    let types = operands.iter().map(|operand| type_of(operand, schema)).collect();
+    trim_of(operands, types)
+}
+
+fn trim_of(operands: Vec<&mut Expr>, types: Vec<Option<SqlType>>) -> bool {
     if !types.iter().any(|ty| matches!(ty, Some(SqlType::Char(_)))) || types.contains(&Some(SqlType::Text)) {
         return false;
     }

@@ -16,8 +16,8 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregate
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, WindowFunctionDefinition, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{
-    self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, operator_call, over_frames, sql_error,
-    written_scale,
+    self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, kindred, operator_call, over_frames,
+    sql_error, written_scale,
 };
 use quire_types::SqlType;
 
@@ -474,7 +474,9 @@ impl PgOperators {
         let items = crate::planner::composites::of_one_type(items, &types);
         let items = match exact_operands::number(&types).or_else(|| digits_of_each(&types)) {
             _ if let Some(float) = type_coercion::float(&types) => items.into_iter().map(|item| as_type(item, float)).collect(),
-            _ if let Some(moment) = type_coercion::moment_among(&types) => items.into_iter().map(|item| as_type(item, moment)).collect(),
+            _ if let Some(ty) = type_coercion::moment_among(&types).or_else(|| kindred(&types)) => {
+                items.into_iter().map(|item| as_type(item, ty)).collect()
+            }
             Some(number) => {
                 // NULL has no type to meet them in.
                 let given = types.iter().map(|ty| if ty.is_null() { &DataType::Int32 } else { ty });
@@ -514,12 +516,8 @@ impl PgOperators {
         if is_read_now(&left) || is_read_now(&right) {
             (left, right) = resolve_literals(Kind::Comparison, &BinaryOperator::Eq, left, right)?;
         }
-        if left.is_network() && right.is_network() && left.ty != right.ty {
-            (left.expr, right.expr) = (as_type(left.expr, SqlType::Inet), as_type(right.expr, SqlType::Inet));
-        }
-        let numerics = SqlType::NUMERIC.array();
-        if left.ty != right.ty && [&left, &right].iter().all(|side| side.sql.map(roomy) == Some(numerics)) {
-            (left.expr, right.expr) = (as_type(left.expr, numerics), as_type(right.expr, numerics));
+        if let Some(ty) = kindred(&[left.ty.clone(), right.ty.clone()]) {
+            (left.expr, right.expr) = (as_type(left.expr, ty), as_type(right.expr, ty));
         }
         (left, right) = exact_operands::met(&BinaryOperator::Eq, left, right)?;
         Ok(Some(Expr::BinaryExpr(BinaryExpr::new(Box::new(left.expr), operator, Box::new(right.expr)))))

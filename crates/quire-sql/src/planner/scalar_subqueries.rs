@@ -147,6 +147,17 @@ fn is_aggregated(plan: &LogicalPlan) -> bool {
     }
 }
 
+/// The query whose value an expression is, without what asks for its only row.
+pub(super) fn query_of(expr: &Expr) -> Option<&LogicalPlan> {
+    match expr {
+        Expr::ScalarSubquery(value) => Some(&value.subquery),
+        Expr::ScalarFunction(call) if *call.func == only_value() => {
+            query_of(call.args.first()?)?.inputs().first()?.inputs().first().copied()
+        }
+        _ => None,
+    }
+}
+
 fn only(subquery: Subquery) -> Result<Expr> {
     let Subquery { subquery: plan, outer_ref_columns, spans } = subquery;
     let values = plan.schema().columns().into_iter().map(Expr::Column).take(1).collect();

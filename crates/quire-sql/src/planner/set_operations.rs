@@ -10,13 +10,13 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Union, cast};
-use quire_functions::functions::is_exact;
+use quire_functions::functions::{is_exact, kindred};
 use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::{is_set_operation, queries_of};
 use crate::planner::pg_operators::digits_of_each;
-use crate::planner::{exact_operands, padded_texts, type_coercion, union_literals};
+use crate::planner::{padded_texts, type_coercion, union_literals};
 
 /// The plan of a statement, or of a relation in its FROM, with such types. What a sub-query gives as a value was planned with already.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -130,9 +130,12 @@ fn common_types(node: &LogicalPlan) -> Vec<Option<DataType>> {
     columns.map(|at| common_type(&queries.iter().filter_map(|query| type_at(query, at)).collect::<Vec<_>>())).collect()
 }
 
-/// The type at which numbers or moments of different types meet. Numerics keep the digits that each of them shows. What else there is, the planner
+/// The type at which numbers, moments or values of kindred types meet. Numerics keep the digits that each of them shows. What else there is, the planner
 /// brings together well enough.
 fn common_type(types: &[DataType]) -> Option<DataType> {
+    if let Some(ty) = kindred(types) {
+        return Some(ty.arrow());
+    }
     let is_moment = |ty: &DataType| matches!(ty, DataType::Date32 | DataType::Timestamp(..));
     let is_number = |ty: &DataType| ty.is_numeric() || is_exact(ty);
     let known: Vec<&DataType> = types.iter().filter(|ty| !ty.is_null()).collect();
@@ -155,8 +158,8 @@ fn typed(query: Arc<LogicalPlan>, wanted: &[Option<DataType>]) -> Result<Arc<Log
     let columns = query.schema().columns().into_iter().zip(fields).map(|(column, (field, wanted))| {
         let expr = Expr::Column(column.clone());
         let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != field.data_type()) else { return Ok(expr) };
-        let number = exact_operands::as_number(expr.clone(), field.data_type(), wanted)?;
-        let expr = if number == expr { cast(expr, wanted.clone()) } else { number };
+        let met = type_coercion::as_met(expr.clone(), field.data_type(), wanted)?;
+        let expr = if met == expr { cast(expr, wanted.clone()) } else { met };
         Ok(expr.alias_qualified(column.relation, column.name))
     });
     let columns = columns.collect::<Result<Vec<_>>>()?;

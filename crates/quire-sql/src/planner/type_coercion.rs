@@ -4,6 +4,8 @@
 //!   2262, before the 9999-12-31 that means "never" in many tables.
 //! - **numeric and double precision** become double precision. DataFusion would take numeric, lose digits, and have no room for infinity.
 //! - **Numerics of any length** meet others as `exact_operands` says. DataFusion does not know that they are numbers.
+//! - **Integers and reals** are compared as double precision. DataFusion would round the integers to reals.
+//! - **`inet` and `cidr`, times with and without a zone, and arrays** meet as `kindred` says.
 //! - **Numerics with many digits before the point and others with many behind it** have no type with room for both, and DataFusion finds
 //!   none. Here the fraction is kept, since quotients and roots need it.
 
@@ -16,8 +18,10 @@ use datafusion::logical_expr::expr::{InList, InSubquery, ScalarFunction, SetComp
 use datafusion::logical_expr::expr_rewriter::coerce_plan_expr_for_schema;
 use datafusion::logical_expr::expr_schema::cast_subquery;
 use datafusion::logical_expr::type_coercion::binary::type_union_resolution;
-use datafusion::logical_expr::{Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, Union, Values, cast};
-use quire_functions::functions::is_exact;
+use datafusion::logical_expr::{
+    Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, Values, cast, lit,
+};
+use quire_functions::functions::{cast_udf, is_exact, kindred};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -121,7 +125,36 @@ fn schema_of(node: &LogicalPlan) -> DFSchemaRef {
 
 /// The type at which values meet where the planner has another idea of it, or none.
 pub(super) fn met(types: &[DataType]) -> Option<DataType> {
-    moment(types).or_else(|| double(types)).or_else(|| exact_operands::number(types))
+    moment(types).or_else(|| double(types)).or_else(|| exact_operands::number(types)).or_else(|| kindred(types).map(|ty| ty.arrow()))
+}
+
+/// Likewise where they are compared.
+fn compared_at(types: &[DataType]) -> Option<DataType> {
+    let is_rounded = types.contains(&DataType::Float32) && types.iter().any(|ty| matches!(ty, DataType::Int32 | DataType::Int64));
+    met(types).or(is_rounded.then_some(DataType::Float64))
+}
+
+/// A value of one type as one of the type at which it meets others, where the planner's cast would not do.
+pub(super) fn as_met(expr: Expr, given: &DataType, wanted: &DataType) -> Result<Expr> {
+    match kindred(&[given.clone(), wanted.clone()]) {
+        Some(ty) => Ok(cast_udf().call(vec![expr, lit(ty.name())])),
+        None => exact_operands::as_number(expr, given, wanted),
+    }
+}
+
+/// A plan's rows, with those columns likewise.
+fn with_columns(plan: LogicalPlan, wanted: &[Option<DataType>]) -> Result<LogicalPlan> {
+    let columns = plan.schema().columns().into_iter().zip(plan.schema().fields()).zip(wanted).map(|((column, field), wanted)| {
+        let expr = Expr::Column(column.clone());
+        let Some(wanted) = wanted else { return Ok(expr) };
+        let met = as_met(expr.clone(), field.data_type(), wanted)?;
+        Ok(if met == expr { expr } else { met.alias_qualified(column.relation, column.name) })
+    });
+    let columns = columns.collect::<Result<Vec<_>>>()?;
+    if columns.iter().all(|expr| matches!(expr, Expr::Column(_))) {
+        return Ok(plan);
+    }
+    LogicalPlanBuilder::from(plan).project(columns)?.build()
 }
 
 /// The type in which numbers, or moments, of two types are compared without loss. `None` of any others.
@@ -199,7 +232,7 @@ fn common_columns(node: &LogicalPlan) -> Vec<Option<DataType>> {
         LogicalPlan::Join(join) => {
             let pair =
                 |(left, right): &(Expr, Expr)| Some([left.get_type(join.left.schema()).ok()?, right.get_type(join.right.schema()).ok()?]);
-            join.on.iter().map(|on| met(&pair(on)?)).collect()
+            join.on.iter().map(|on| compared_at(&pair(on)?)).collect()
         }
         _ => vec![],
     }
@@ -222,7 +255,7 @@ fn with_common_columns(node: LogicalPlan) -> Result<LogicalPlan> {
     match node {
         LogicalPlan::Union(mut union) => {
             for input in &mut union.inputs {
-                *input = Arc::new(exact_operands::with_columns(Arc::unwrap_or_clone(std::mem::take(input)), &wanted)?);
+                *input = Arc::new(with_columns(Arc::unwrap_or_clone(std::mem::take(input)), &wanted)?);
                 let fields = input.schema().iter().zip(&wanted).map(|((qualifier, field), wanted)| {
                     let wanted = wanted.as_ref().filter(|_| *field.data_type() == DataType::Date32);
                     let field = wanted.map_or_else(|| field.clone(), |ty| Arc::new(field.as_ref().clone().with_data_type(ty.clone())));
@@ -257,7 +290,7 @@ fn with_common_columns(node: LogicalPlan) -> Result<LogicalPlan> {
                 for (side, columns) in [(left, &left_columns), (right, &right_columns)] {
                     match side.get_type(columns)? {
                         DataType::Date32 => *side = cast(std::mem::take(side), wanted.clone()),
-                        given if given != *wanted => *side = exact_operands::as_number(std::mem::take(side), &given, wanted)?,
+                        given if given != *wanted => *side = as_met(std::mem::take(side), &given, wanted)?,
                         _ => {}
                     }
                 }
@@ -272,25 +305,30 @@ fn with_common_columns(node: LogicalPlan) -> Result<LogicalPlan> {
 fn target(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
     let type_of = |expr: &Expr| expr.get_type(schema).ok();
     let types_of = |operands: &[&Expr]| operands.iter().filter_map(|operand| type_of(operand)).collect::<Vec<DataType>>();
-    let met = |operands: &[&Expr]| self::met(&types_of(operands));
+    let compared = |operands: &[&Expr]| compared_at(&types_of(operands));
     let chosen = |operands: &[&Expr]| {
         let types = types_of(operands);
-        real(&types).or_else(|| self::met(&types)).or_else(|| widest(&types))
+        real(&types).or_else(|| met(&types)).or_else(|| widest(&types))
     };
     match expr {
         // It gives its first argument, and compares that with another kind of moment as it is.
         Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == "nullif" => {
             let types = types_of(&args.iter().collect::<Vec<_>>());
-            if moment(&types).is_some() { None } else { self::met(&types).or_else(|| widest(&types)) }
+            if moment(&types).is_some() { None } else { met(&types).or_else(|| widest(&types)) }
         }
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() || is_distinction(*op) => met(&[left, right]),
-        Expr::Between(Between { expr, low, high, .. }) => met(&[expr, low, high]),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() || is_distinction(*op) => compared(&[left, right]),
+        Expr::Between(Between { expr, low, high, .. }) => compared(&[expr, low, high]),
         Expr::InList(InList { expr, list, .. }) => {
             let types = types_of(&std::iter::once(expr.as_ref()).chain(list).collect::<Vec<_>>());
-            real(&types).filter(|_| list.len() > 1).or_else(|| self::met(&types))
+            // Several items become reals beside one, and are compared with what is sought as it is.
+            if list.len() > 1 && types.first() == Some(&DataType::Float32) {
+                real(&types).or_else(|| met(&types))
+            } else {
+                compared_at(&types)
+            }
         }
-        Expr::InSubquery(InSubquery { expr, subquery, .. }) => self::met(&[type_of(expr)?, type_of_rows(subquery)?]),
-        Expr::SetComparison(SetComparison { expr, subquery, .. }) => self::met(&[type_of(expr)?, type_of_rows(subquery)?]),
+        Expr::InSubquery(InSubquery { expr, subquery, .. }) => compared_at(&[type_of(expr)?, type_of_rows(subquery)?]),
+        Expr::SetComparison(SetComparison { expr, subquery, .. }) => compared_at(&[type_of(expr)?, type_of_rows(subquery)?]),
         Expr::Case(case) => chosen(&results(case)),
         Expr::ScalarFunction(ScalarFunction { func, args }) if CHOOSING.contains(&func.name()) => chosen(&args.iter().collect::<Vec<_>>()),
         _ => None,
@@ -309,7 +347,7 @@ fn compared(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
     // DataFusion 55.2 (`BytesLikeIndexMap`) panics at constants of a fixed length.
     let are_fixed =
         matches!(types.first(), Some(first @ DataType::FixedSizeBinary(_)) if types.iter().all(|ty| ty == first || ty.is_null()));
-    if are_fixed { Some(DataType::Binary) } else { met(&types) }
+    if are_fixed { Some(DataType::Binary) } else { compared_at(&types) }
 }
 
 fn with_compared(expr: Expr, target: &DataType, schema: &DFSchema) -> Result<Expr> {
@@ -317,7 +355,7 @@ fn with_compared(expr: Expr, target: &DataType, schema: &DFSchema) -> Result<Exp
     let casted = |expr: Box<Expr>| -> Result<Box<Expr>> {
         Ok(match expr.get_type(schema) {
             Ok(given) if given == DataType::Date32 || *target == DataType::Binary => Box::new(cast(*expr, target.clone())),
-            Ok(given) if given != *target => Box::new(exact_operands::as_number(*expr, &given, target)?),
+            Ok(given) if given != *target => Box::new(as_met(*expr, &given, target)?),
             _ => expr,
         })
     };
@@ -354,14 +392,14 @@ fn with_casts(expr: Expr, target: &DataType, schema: &DFSchema) -> Result<Expr> 
             DataType::Timestamp(..) => Ok(if given == DataType::Date32 { cast(expr, target.clone()) } else { expr }),
             DataType::Decimal128(..) => Ok(if is_decimal(&given) && given != *target { cast(expr, target.clone()) } else { expr }),
             _ if is_decimal(&given) && *target == DataType::Float64 => Ok(cast(expr, target.clone())),
-            _ => exact_operands::as_number(expr, &given, target),
+            _ => as_met(expr, &given, target),
         }
     };
     let boxed = |expr: Box<Expr>| casted(*expr).map(Box::new);
     let rows = |subquery: Subquery| match type_of_rows(&subquery) {
         Some(DataType::Date32) => cast_subquery(subquery, target),
         Some(given) if given != *target && !matches!(target, DataType::Timestamp(..)) => {
-            let plan = exact_operands::with_columns(Arc::unwrap_or_clone(subquery.subquery), &[Some(target.clone())])?;
+            let plan = with_columns(Arc::unwrap_or_clone(subquery.subquery), &[Some(target.clone())])?;
             Ok(Subquery { subquery: Arc::new(plan), ..subquery })
         }
         _ => Ok(subquery),

@@ -78,8 +78,12 @@ fn read_items(name: &str, args: &mut [Expr], schema: &DFSchema) -> Result<()> {
         (_, [array, item, ..]) => (array, vec![item]),
         _ => return Ok(()),
     };
+    let is_noted = |ty: &SqlType| matches!(ty, SqlType::Uuid | SqlType::Enum(_)) || ty.is_document();
+    // An array in quotes is one of the items beside it.
+    let beside = items.iter().find_map(|item| SqlType::of_field(operand_field(item, schema).ok()?.as_ref()).filter(is_noted));
+    *array = read(std::mem::take(array), beside.map(SqlType::array))?;
     let item = item_type(array, schema);
-    let noted = item.filter(|ty| matches!(ty, SqlType::Uuid | SqlType::Enum(_)) || ty.is_document());
+    let noted = item.filter(is_noted);
     let ty = match name {
         "array_cat" => noted.map(SqlType::array),
         _ => noted.or(item.filter(|ty| matches!(ty, SqlType::Numeric { .. } | SqlType::Exact(_)))),
@@ -142,9 +146,9 @@ fn rank(ty: &SqlType) -> u8 {
         SqlType::Exact(_) => 5,
         SqlType::Numeric { .. } => 4,
         SqlType::Timestamptz | SqlType::Int8 => 3,
-        SqlType::Timestamp | SqlType::Timetz | SqlType::Int4 => 2,
+        SqlType::Timestamp | SqlType::Timetz | SqlType::Int4 | SqlType::Inet => 2,
         SqlType::Date | SqlType::Time | SqlType::Interval | SqlType::Bool | SqlType::Uuid | SqlType::Jsonb | SqlType::Int2 => 1,
-        SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Citext | SqlType::Hstore => 1,
+        SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Citext | SqlType::Hstore => 1,
         SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Money | SqlType::Tid | SqlType::Tsvector | SqlType::Tsquery => 1,
         SqlType::Array(_) | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_) => 1,
         SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) | SqlType::Bytea => 1,
@@ -184,7 +188,10 @@ fn typed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let of_second = |expr: Expr| read(expr, types.get(1).copied().flatten());
     Ok(Transformed::yes(match expr {
         Expr::InList(InList { expr, list, negated }) => {
-            Expr::InList(InList::new(Box::new(of_first(*expr)?), list.into_iter().map(of_first).collect::<Result<_>>()?, negated))
+            // A single one is compared by `=`, which networks have as addresses.
+            let is_address = types[0] == Some(SqlType::Cidr) && list.iter().filter(|item| is_untyped(item)).count() <= 1;
+            let of_list = |expr: Expr| if is_address { read(expr, Some(SqlType::Inet)) } else { of_first(expr) };
+            Expr::InList(InList::new(Box::new(of_list(*expr)?), list.into_iter().map(of_list).collect::<Result<_>>()?, negated))
         }
         Expr::Case(Case { expr, when_then_expr, else_expr }) => {
             let pairs = when_then_expr.into_iter().map(|(when, then)| Ok((Box::new(of_second(*when)?), Box::new(of_first(*then)?))));

@@ -4,7 +4,7 @@
 //! row has a note and another has none, or another one.
 
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, UnaryOperator, Value, Values};
-use quire_functions::functions::written_scale;
+use quire_functions::functions::{kindred, written_scale};
 use quire_types::SqlType;
 
 use crate::syntax::ast::{call, is_row};
@@ -128,7 +128,7 @@ fn is_quoted(item: &Expr) -> bool {
     matches!(item, Expr::Value(value) if matches!(value.value, Value::SingleQuotedString(_)))
 }
 
-/// Whether all of a column are numbers as they are written, NULLs, or casts to numeric, and of different digits after the point: each shows its own.
+/// Whether all of a column are numbers as they are written, NULLs, or casts to numerics and integers, and of different digits after the point: each shows its own.
 /// Beside a cast literals in quotes are numerics, too, of which one may be NaN.
 fn have_other_digits(values: &Values, column: usize) -> bool {
     let is_cast = |item: &Expr| matches!(cast_parts(item), Some((_, Some(SqlType::NUMERIC))));
@@ -142,8 +142,13 @@ fn have_other_digits(values: &Values, column: usize) -> bool {
                 Value::Null => Some(None),
                 _ => None,
             },
-            // It has as many as its value.
-            _ => matches!(cast_parts(item), Some((_, Some(SqlType::NUMERIC)))).then_some(Some(-1)),
+            _ => match cast_parts(item)?.1? {
+                // It has as many as its value.
+                SqlType::NUMERIC => Some(Some(-1)),
+                SqlType::Numeric { scale, .. } => Some(Some(scale)),
+                SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => Some(Some(0)),
+                _ => None,
+            },
         }
     }
     let has_fractions = values.rows.iter().any(|row| digits(&row[column]).flatten().is_some_and(|digits| digits > 0));
@@ -219,6 +224,14 @@ fn of_read(values: &Values, column: usize) -> Option<DataType> {
     let items = || values.rows.iter().map(|row| of_item(&row[column]));
     let types = || items().filter_map(|(_, ty)| ty).map(sql_type);
     let ty = types().next()?.ok()?;
+    if types().any(|other| other.is_ok_and(|other| other != ty)) {
+        let all: Vec<SqlType> = types().collect::<Result<_, _>>().ok()?;
+        // Each kind of bits becomes the other, and the first one stays.
+        let of_bits = all.iter().all(|ty| ty.is_bits()).then(|| roomy(ty));
+        if let Some(common) = of_bits.or_else(|| kindred(&all.iter().map(|ty| ty.arrow()).collect::<Vec<_>>())) {
+            return Some(ast_type(common));
+        }
+    }
     let is_read = match ty {
         SqlType::Date | SqlType::Time | SqlType::Timetz | SqlType::Timestamp | SqlType::Timestamptz | SqlType::Interval | SqlType::Bool => {
             true

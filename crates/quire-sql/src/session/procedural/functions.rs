@@ -32,8 +32,10 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
     let ty = |ty: FunctionType| match ty {
         FunctionType::VOID => Ok(Type::Void),
         FunctionType::TRIGGER => Ok(Type::Record),
-        // `character` by itself has the length 1.
+        // `character` and `bit` by themselves have the length 1.
         FunctionType::System(BPCHAR) => statement.type_named("bpchar"),
+        FunctionType::Value(SqlType::Bit(_), None) => statement.type_named("\"bit\""),
+        FunctionType::Value(ty, None) if matches!(ty.element(), Some(SqlType::Bit(_))) => statement.type_named("\"bit\"[]"),
         ty if is_polymorphic(ty) => Err(SqlError::unsupported(format!("type {} in PL/pgSQL", shown_type(&catalog, &path, ty)))),
         ty => statement.type_named(&shown_type(&catalog, &path, ty)),
     };
