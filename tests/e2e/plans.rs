@@ -98,6 +98,31 @@ async fn a_kept_plan_reads_what_there_is_now() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_recursive_query_runs_by_a_kept_plan() -> Result<()> {
+    let mut served = Served::start().await?;
+    let above = |id: u32, depth: u32| {
+        format!(
+            "WITH RECURSIVE up(id, depth) AS (SELECT id, 0 FROM child WHERE id = {id}
+                UNION ALL SELECT child.parent, depth + 1 FROM up JOIN child USING (id) WHERE depth < {depth})
+            SELECT id FROM up ORDER BY depth"
+        )
+    };
+    served.keep(&above(57, 3)).await?;
+    served.expect(&above(57, 3), "57;8;9;10", true).await?;
+    served.expect(&above(57, 3), "57;8;9;10", true).await?;
+    served.client.batch_execute("UPDATE child SET parent = 50 WHERE id = 8").await?;
+    served.expect(&above(57, 3), "57;8;50;1", true).await?;
+    ensure!(served.ask(&above(9, 2)).await?.0 == "9;10;1");
+    // Runs at the same time have their own rows.
+    let (other, short, long) = (served.quire.connect().await?, above(57, 3), above(1, 5));
+    for _ in 0..20 {
+        let answers = tokio::try_join!(answer(&served.client, &short), answer(&other, &long))?;
+        ensure!(answers == ("57;8;50;1".into(), "1;2;3;4;5;6".into()), "{answers:?}");
+    }
+    served.quire.stop().await
+}
+
+#[tokio::test]
 async fn a_kept_plan_ends_with_what_it_was_made_of() -> Result<()> {
     let mut served = Served::start().await?;
     let all = "SELECT * FROM parent WHERE id = 1 OR id = 2 ORDER BY id";

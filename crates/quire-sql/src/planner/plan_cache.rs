@@ -21,8 +21,10 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::datasource::DefaultTableSource;
+use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::Statement;
@@ -334,7 +336,7 @@ fn lasts(plan: &LogicalPlan) -> Result<bool> {
     let mut lasts = true;
     plan.apply_throughout(|node| {
         lasts &= match node {
-            LogicalPlan::TableScan(scan) => table_of(scan).is_some_and(QuireTable::has_columns_only),
+            LogicalPlan::TableScan(scan) => table_of(scan).is_some_and(QuireTable::has_columns_only) || is_of_recursion(scan),
             LogicalPlan::Extension(_) => false,
             _ => true,
         };
@@ -345,6 +347,11 @@ fn lasts(plan: &LogicalPlan) -> Result<bool> {
         Ok(if lasts { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;
     Ok(lasts)
+}
+
+/// Whether a scan reads what the last step of a recursive query has made.
+fn is_of_recursion(scan: &TableScan) -> bool {
+    scan.source.downcast_ref::<DefaultTableSource>().is_some_and(|source| source.table_provider.downcast_ref::<CteWorkTable>().is_some())
 }
 
 /// Of an expression by itself, given the settings.
