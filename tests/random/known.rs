@@ -98,7 +98,6 @@ const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
         &["pg_typeof"],
     ),
     ("an oid that is computed is a bigint", &["oid"], &["to_jsonb("]),
-    ("an array that is made of numerics with digits has the digits of the longest", &["numeric(8,2)"], &["array_append("]),
     ("quote_literal takes a value as it is shown, not as it is cast", &["inet"], &["quote_literal("]),
     ("no LIKE for bytes", &["bytea"], &["LIKE"]),
     ("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("]),

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::{FIELD_SQL_TYPE, SqlType};
 
 use super::arrays::{
-    Made, arrays_of, gathered, item_bytes, item_of, list_as, list_of, listed, meet, requested_items, result_item, same, values_as,
+    Made, arrays_of, gathered, item_bytes, item_of, list_as, list_of, listed, requested_items, result_item, same, side_by_side, values_as,
 };
 use super::native::{Call, is_text, plain, shown_type, sql_error};
 use super::overloads::{Function, Gives, Kind, form, variadic};
@@ -82,7 +82,7 @@ fn stacked_type(args: &ReturnFieldArgs) -> Result<Field> {
     for field in args.arg_fields {
         let first = before.map_or_else(|| name(field), name);
         met = match item_of(field.data_type()) {
-            Some(item) => match meet(&met, item) {
+            Some(item) => match side_by_side(&met, item) {
                 Some(met) => met,
                 None => return refused("42846", format!("could not convert type {} to {first}", name(field))),
             },

@@ -60,11 +60,21 @@ pub(super) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
         let has_zone = [item, other].iter().any(|ty| matches!(ty, DataType::Timestamp(_, Some(_))));
         return Some(if has_zone { SqlType::Timestamptz } else { SqlType::Timestamp }.arrow());
     }
-    let scale = |ty: &DataType| if let DataType::Decimal128(_, scale) = ty { *scale } else { 0 };
     if (is_decimal(item) || is_decimal(other)) && item.is_numeric() && other.is_numeric() && !item.is_floating() && !other.is_floating() {
         return Some(DataType::Decimal128(38, scale(item).max(scale(other))));
     }
     common(item, other)
+}
+
+/// Likewise where both become items of one array: numerics keep the digits that each of them shows.
+pub(super) fn side_by_side(item: &DataType, other: &DataType) -> Option<DataType> {
+    let ty = meet(item, other)?;
+    let are_unlike = is_decimal(&ty) && item.is_numeric() && other.is_numeric() && scale(item) != scale(other);
+    Some(if are_unlike { DataType::LargeBinary } else { ty })
+}
+
+fn scale(ty: &DataType) -> i8 {
+    if let DataType::Decimal128(_, scale) = ty { *scale } else { 0 }
 }
 
 fn met(args: &ReturnFieldArgs, list: usize, item: usize) -> Result<Field> {
@@ -78,7 +88,7 @@ fn item_for(list: &DataType, value: &DataType) -> Option<DataType> {
         DataType::Utf8 if is_decimal(value) => Some(DataType::LargeBinary),
         DataType::Utf8 if value.is_null() => Some(DataType::Utf8View),
         DataType::Utf8 | DataType::Null => meet(&DataType::Null, value),
-        list => meet(item_of(list)?, value),
+        list => side_by_side(item_of(list)?, value),
     }
 }
 
@@ -89,7 +99,7 @@ pub(super) fn list_then_item(args: &ReturnFieldArgs) -> Result<Field> {
 /// Of an array and two values.
 pub(super) fn list_then_items(args: &ReturnFieldArgs) -> Result<Field> {
     let first = met(args, 0, 1)?;
-    let item = item_of(first.data_type()).and_then(|item| meet(item, args.arg_fields[2].data_type()));
+    let item = item_of(first.data_type()).and_then(|item| side_by_side(item, args.arg_fields[2].data_type()));
     plain(list_of(item.ok_or_else(|| no_function_of("array function", args.arg_fields))?))
 }
 
@@ -103,7 +113,7 @@ pub(super) fn two_lists(args: &ReturnFieldArgs) -> Result<Field> {
     if args.arg_fields.iter().any(|field| field.data_type().is_string()) && (is_decimal(&item(0)) || is_decimal(&item(1))) {
         return plain(list_of(DataType::LargeBinary));
     }
-    plain(list_of(meet(&item(0), &item(1)).ok_or_else(|| no_function_of("array_cat", args.arg_fields))?))
+    plain(list_of(side_by_side(&item(0), &item(1)).ok_or_else(|| no_function_of("array_cat", args.arg_fields))?))
 }
 
 pub(super) fn same(args: &ReturnFieldArgs) -> Result<Field> {

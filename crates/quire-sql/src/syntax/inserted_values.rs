@@ -92,6 +92,7 @@ pub(crate) fn each_by_itself(rows: &mut Values, position: usize, ty: SqlType) {
         // A cast would cut what is too long.
         Text | Varchar(_) | Char(_) => Text,
         Int2 | Int4 | Int8 | Float4 | Float8 | Date | Time | Timestamp | Timestamptz | Interval => ty,
+        SqlType::Timetz | SqlType::Inet | SqlType::Cidr => ty,
         _ => return,
     };
     let values = || rows.rows.iter().filter_map(|row| row.get(position)).filter(|value| !is_null(value));

@@ -96,7 +96,8 @@ pub(crate) fn may_be_mixed(values: &Values) -> bool {
     let columns = values.rows.first().map_or(0, |row| row.len());
     let may_mix = |column: usize| {
         let items = || values.rows.iter().map(|row| &row[column]);
-        items().any(is_column) || items().any(|item| of_item(item).0 == Said::Unknown) && items().all(may_be_number)
+        items().any(|item| is_column(item) || has_fractions(item))
+            || items().any(|item| of_item(item).0 == Said::Unknown) && items().all(may_be_number)
     };
     // Those queries run at the same time.
     let is_in_turn = || values.rows.iter().flat_map(|row| row.iter()).any(may_vary);
@@ -104,6 +105,13 @@ pub(crate) fn may_be_mixed(values: &Values) -> bool {
         && values.rows.iter().all(|row| row.len() == columns)
         && (0..columns).any(may_mix)
         && !is_in_turn()
+}
+
+/// `ARRAY[1.5]`, which would get the digits of other rows.
+fn has_fractions(item: &Expr) -> bool {
+    let is_fraction =
+        |item: &Expr| matches!(item, Expr::Value(value) if matches!(&value.value, Value::Number(digits, _) if digits.contains('.')));
+    matches!(item, Expr::Array(array) if array.elem.iter().any(|item| is_fraction(item) || has_fractions(item)))
 }
 
 fn may_be_number(item: &Expr) -> bool {
