@@ -886,8 +886,9 @@ impl PgOperators {
         }
         // Of some items, equal ones may have different bytes.
         let has_twins = |side: &Side| matches!(&side.ty, DataType::List(item) if matches!(item.data_type(), DataType::Interval(_) | DataType::LargeBinary));
-        if left.is_list() && right.is_list() && (has_twins(left) || has_twins(right) || !matches!(operator, Operator::Eq | Operator::NotEq))
-        {
+        let may_differ =
+            || has_twins(left) || has_twins(right) || kindred(&[left.ty.clone(), right.ty.clone()]) == Some(SqlType::NUMERIC.array());
+        if left.is_list() && right.is_list() && (may_differ() || !matches!(operator, Operator::Eq | Operator::NotEq)) {
             let of_enums = [left, right].into_iter().find_map(|side| side.sql.filter(|ty| matches!(ty.element(), Some(SqlType::Enum(_)))));
             let items = |side: &Side| of_enums.map_or_else(|| side.expr.clone(), |ty| enum_place(side.expr.clone(), ty));
             let order = operator_call("quire_array_order", vec![items(left), items(right)]);

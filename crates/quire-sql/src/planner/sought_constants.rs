@@ -10,8 +10,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery};
-use quire_functions::functions::{canonical, compared_key, exact, interval_length, is_exact, shows_digits};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery, lit};
+use quire_functions::functions::{canonical, cast_udf, compared_key, exact, interval_length, is_exact, kindred, shows_digits};
 use quire_optimizer::{contains_expression, contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::PlanWalk;
@@ -71,6 +71,8 @@ enum Key {
     Number,
     /// Ranges and arrays of numerics, likewise.
     Digits,
+    /// Arrays of different numbers as those of numerics, likewise.
+    Numbers,
     Length,
     Own(SqlType),
 }
@@ -81,6 +83,9 @@ impl Key {
         let types = [one.data_type(), other.data_type()];
         if types.iter().any(|ty| is_exact(ty)) {
             return types.iter().all(|ty| is_exact(ty) || ty.is_numeric() && !ty.is_floating()).then_some(Key::Number);
+        }
+        if kindred(&types.map(Clone::clone)) == Some(SqlType::NUMERIC.array()) {
+            return Some(Key::Numbers);
         }
         match SqlType::of_field(one).filter(|ty| types[0] == types[1] && SqlType::of_field(other) == Some(*ty))? {
             SqlType::Interval => Some(Key::Length),
@@ -93,6 +98,7 @@ impl Key {
         Ok(match self {
             Key::Number => canonical(exact(value)?),
             Key::Digits => canonical(value),
+            Key::Numbers => canonical(cast_udf().call(vec![value, lit(SqlType::NUMERIC.array().name())])),
             Key::Length => interval_length(value),
             Key::Own(ty) => compared_key(value, ty),
         })
