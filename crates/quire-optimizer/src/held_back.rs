@@ -59,7 +59,7 @@ fn is_choice(expr: &Expr) -> bool {
 }
 
 /// An expression in which such a CASE of truths is `CASE true WHEN …`, which the simplifier leaves as it is.
-pub fn with_choices_kept(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+pub(crate) fn with_choices_kept(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|expr| {
         let is_one = is_choice(&expr) && expr.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
         Ok(match expr {

@@ -38,7 +38,7 @@ pub use contains::{contains_expression, contains_node, has_expression};
 mod every_row;
 
 mod held_back;
-pub use held_back::{in_turn, may_fail, refuses_values, value_in_turn, with_choices_kept};
+pub use held_back::{in_turn, may_fail, refuses_values, value_in_turn};
 
 mod volatile_expressions;
 pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_once, is_varying, once, varies};
@@ -57,6 +57,7 @@ pub use grouping::aggregate_of;
 mod magic_set;
 mod not_in;
 mod null_simplifications;
+pub use null_simplifications::simplified;
 mod rule;
 mod semi_join;
 mod shape;

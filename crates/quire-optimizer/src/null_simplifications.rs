@@ -18,7 +18,7 @@ use datafusion::optimizer::simplify_expressions::{ExprSimplifier, SimplifyContex
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::held_back::{choices_kept, joined};
+use crate::held_back::{choices_kept, joined, with_choices_kept};
 
 /// Of more values comparisons would take long.
 const COMPARED_MAX: usize = 100;
@@ -71,6 +71,12 @@ impl WithUnknown {
         })?;
         Ok(Transformed::yes(self.0.rewrite(plan.data, config)?.data))
     }
+}
+
+/// An expression by itself, over these columns, simplified as it would be in a plan.
+pub fn simplified(expr: Expr, schema: &DFSchema, simplifier: &ExprSimplifier) -> Result<Expr> {
+    let expr = with_choices_kept(expr, schema)?.data;
+    simplifier.simplify(if would_be_misread(&expr) { with_unknown(with_constants(expr, simplifier)?, schema)? } else { expr })
 }
 
 /// Whether some value is looked for in two lists, or a text may be anything.

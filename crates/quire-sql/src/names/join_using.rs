@@ -466,8 +466,9 @@ impl VisitorMut for Merged<'_, '_> {
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         self.written.enter(query);
         // Those that its ORDER BY may mean.
+        let has_names = |kind: &OrderByKind| !matches!(kind, OrderByKind::Expressions(keys) if keys.iter().all(|key| matches!(key.expr, Expr::Value(_))));
         let hidden = match query.body.as_ref() {
-            _ if query.order_by.is_none() => Some(vec![]),
+            _ if !query.order_by.as_ref().is_some_and(|order| has_names(&order.kind)) => Some(vec![]),
             SetExpr::Select(select) => self.written.names_in(&select.from),
             _ => None,
         };

@@ -29,6 +29,11 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_throughout(|node| rewritten(node, |expr, _| Ok(planned(expr)))).map(|changed| changed.data)
 }
 
+/// Likewise an expression by itself.
+pub(super) fn apply_to(expr: Expr) -> Result<Expr> {
+    Ok(expr.transform_up(|expr| Ok(planned(expr)))?.data)
+}
+
 /// Whether an expression is such a part.
 fn is_part(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.func.name() == "extract")

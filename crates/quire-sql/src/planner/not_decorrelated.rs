@@ -141,6 +141,10 @@ fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSc
     if is_of_each_row(subquery, true, schema) || (negated && place == Place::Alone && is_correlated(subquery, schema)) {
         return true;
     }
+    // What is looked for goes into the join's condition, where nothing makes another join.
+    if expr.exists(|part| Ok(matches!(part, Expr::InSubquery(_) | Expr::Exists(_)))).unwrap_or(true) {
+        return true;
+    }
     let of_rows = subquery.subquery.schema().fields().first().is_none_or(|field| field.is_nullable());
     let may_be_null = of_rows || expr.nullable(schema).unwrap_or(true);
     may_be_null

@@ -10,13 +10,14 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::sql::sqlparser::ast::{Expr, ExprWithAlias};
-use quire_optimizer::{value_in_turn, with_choices_kept};
+use quire_optimizer::{simplified, value_in_turn};
 use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::planner::{
-    constant_types, dates_and_times, enum_order, equal_floats, interval_keys, time_zone_casts, type_coercion, untyped_literals,
+    constant_types, dates_and_times, enum_order, equal_floats, infinite_parts, interval_keys, time_zone_casts, type_coercion,
+    untyped_literals,
 };
 use crate::syntax::normalize::rewrite;
 use crate::syntax::planner_form;
@@ -34,6 +35,7 @@ pub(crate) fn resolved(state: &SessionState, expr: Expr, schema: &DFSchema) -> R
         .and_then(|expr| type_coercion::apply_to(expr, schema))
         .and_then(|expr| interval_keys::apply_to(expr, schema))
         .and_then(|expr| time_zone_casts::coerced(expr, schema, state.config_options()))
+        .and_then(infinite_parts::apply_to)
         .and_then(|expr| equal_floats::apply_to(expr, schema))
         .and_then(|expr| dates_and_times::apply_to(expr, schema))
         .map_err(datafusion_error)
@@ -56,7 +58,7 @@ pub(crate) fn physical(state: &SessionState, mut expr: Expr, schema: &DFSchema) 
         .with_query_execution_start_time(state.execution_props().query_execution_start_time)
         .build();
     let simplifier = ExprSimplifier::new(simplify);
-    let logical = with_choices_kept(logical, schema).and_then(|logical| simplifier.simplify(logical.data)).map_err(datafusion_error)?;
+    let logical = simplified(logical, schema, &simplifier).map_err(datafusion_error)?;
     let logical = simplifier.coerce(logical, schema).and_then(value_in_turn).map_err(datafusion_error)?;
     // Functions ask the session's settings and types.
     let mut properties = state.execution_props().clone();
