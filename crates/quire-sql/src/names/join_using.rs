@@ -157,7 +157,7 @@ impl Written<'_> {
     }
 
     /// The columns of a query's result; `None` if they are not known.
-    fn result(&mut self, query: &Query) -> Option<Vec<String>> {
+    pub(super) fn result(&mut self, query: &Query) -> Option<Vec<String>> {
         self.enter(query);
         let columns = self.result_of(&query.body);
         self.withs.pop();

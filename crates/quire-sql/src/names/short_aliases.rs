@@ -1,8 +1,10 @@
 //! `(SELECT * FROM t) k (a)`, and `c k (a)` of a WITH query: columns that a list of aliases does not reach keep their names. The planner wants all.
+//! A recursive query that begins with `SELECT *` gets its list, too: `syntax/recursive_cte` needs the names.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Query, Statement, TableAliasColumnDef, TableFactor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{Cte, Query, SetExpr, Statement, TableAliasColumnDef, TableFactor, VisitorMut};
 use quire_walk::VisitMut;
 
 use crate::names::join_using::Written;
@@ -35,11 +37,25 @@ fn aliases(factor: &mut TableFactor) -> Option<&mut Vec<TableAliasColumnDef>> {
     }
 }
 
+/// How many columns a recursive query has, if the text of its second term tells, and that of its first does not.
+fn unnamed_columns(cte: &Cte) -> Option<usize> {
+    let SetExpr::SetOperation { left, right, .. } = cte.query.body.as_ref() else { return None };
+    derived_names(right).filter(|names| names.len() > cte.alias.columns.len() && derived_names(left).is_none()).map(|names| names.len())
+}
+
+fn recursive(query: &mut Query) -> impl Iterator<Item = &mut Cte> {
+    query.with.iter_mut().filter(|with| with.recursive).flat_map(|with| &mut with.cte_tables)
+}
+
 /// Stops where there is one.
 struct Search;
 
 impl VisitorMut for Search {
     type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if recursive(query).any(|cte| unnamed_columns(cte).is_some()) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         if aliases(factor).is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -53,6 +69,12 @@ impl VisitorMut for Completed<'_> {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         self.0.enter(query);
+        for cte in recursive(query) {
+            let Some(count) = unnamed_columns(cte) else { continue };
+            let are_all = |names: &Vec<String>| names.len() == count && names.iter().collect::<HashSet<_>>().len() == count;
+            let missing = self.0.result(&cte.query).filter(are_all).into_iter().flatten().skip(cte.alias.columns.len());
+            cte.alias.columns.extend(missing.map(|name| TableAliasColumnDef { name: quoted(name), data_type: None }));
+        }
         ControlFlow::Continue(())
     }
 

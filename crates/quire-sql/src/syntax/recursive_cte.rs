@@ -14,7 +14,7 @@ use quire_walk::visit_relations;
 
 use crate::syntax::ast::call;
 use crate::syntax::casts::type_number;
-use crate::syntax::column_names::name_apart;
+use crate::syntax::column_names::{derived_names, name_apart};
 use crate::syntax::expressions::{column, quoted};
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
@@ -30,16 +30,26 @@ pub(crate) fn separate(with: &mut With) {
         let Query { body, .. } = cte.query.as_mut();
         let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = body.as_mut() else { continue };
         let (first, next) = (bare(left), bare(right));
+        if !reads(next, &name) {
+            continue;
+        }
+        if let Some(names) = derived_names(next).filter(|_| !is_list(next) && !has_quoted(next)) {
+            select_from(next, names.len());
+        }
         let SetExpr::Select(recursive) = &*next else { continue };
-        let stars = wildcards(recursive);
+        let (stars, columns) = (wildcards(recursive), recursive.projection.len());
         let compares = recursive.distinct.is_some() || !matches!(&recursive.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        if stars.is_empty() && !is_list(first) {
+            let listed = Some(cte.alias.columns.iter().map(|column| fold(&column.name)).collect::<Vec<_>>());
+            if let Some(names) = derived_names(first).or(listed).filter(|names| names.len() == columns) {
+                select_as(first, &names);
+            }
+        }
         // Both items of a column are changed or none: what a wildcard gives stays as it is.
-        let first_stars = first.as_select().map(wildcards).unwrap_or_default();
-        if !reads(recursive, &name) || stars != first_stars || compares && !stars.is_empty() {
+        if stars != first.as_select().map(wildcards).unwrap_or_default() || compares && !stars.is_empty() {
             continue;
         }
         if compares {
-            let columns = recursive.projection.len();
             select_from(next, columns);
         }
         match first {
@@ -65,9 +75,32 @@ fn bare(term: &mut SetExpr) -> &mut SetExpr {
     }
 }
 
-fn reads(select: &Select, name: &str) -> bool {
+/// Whether a term names each of its items, and is not sorted, limited, or made of several queries.
+fn is_list(term: &SetExpr) -> bool {
+    match term {
+        SetExpr::Select(select) => wildcards(select).is_empty(),
+        other => matches!(other, SetExpr::Values(_)),
+    }
+}
+
+/// Whether a term selects a literal in quotes, which has the first term's type only where no other select stands around it.
+fn has_quoted(term: &SetExpr) -> bool {
+    let is_quoted = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(Expr::Value(literal)) | SelectItem::ExprWithAlias { expr: Expr::Value(literal), .. } => {
+            matches!(literal.value, Value::SingleQuotedString(_))
+        }
+        _ => false,
+    };
+    match term {
+        SetExpr::Query(query) => has_quoted(&query.body),
+        SetExpr::Select(select) => select.projection.iter().any(is_quoted),
+        _ => false,
+    }
+}
+
+fn reads(term: &SetExpr, name: &str) -> bool {
     let is_it = |relation: &ObjectName| matches!(relation.0.as_slice(), [part] if part.as_ident().is_some_and(|own| fold(own) == name));
-    visit_relations(&select.from, |relation| if is_it(relation) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+    visit_relations(term, |relation| if is_it(relation) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
 /// The places of those among a select's items.
@@ -82,6 +115,18 @@ fn select_from(term: &mut SetExpr, columns: usize) {
     let names: Vec<String> = (0..columns).map(|at| format!("quire:step{at}")).collect();
     let rows = queries::derived(queries::query(term.clone()), quoted("quire:step"), names.iter().cloned().map(quoted).collect());
     *term = *queries::select(names.into_iter().map(|name| SelectItem::UnnamedExpr(column(name))).collect(), vec![rows], None).body;
+}
+
+/// Likewise around a first term that is no plain list of items, with the names of its columns.
+fn select_as(term: &mut SetExpr, names: &[String]) {
+    select_from(term, names.len());
+    let SetExpr::Select(select) = term else { return };
+    for (item, name) in select.projection.iter_mut().zip(names) {
+        if let SelectItem::UnnamedExpr(expr) = item {
+            *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(name) };
+        }
+    }
+    name_apart(term);
 }
 
 /// What the first term selects gives the result its names.
