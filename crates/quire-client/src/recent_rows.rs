@@ -48,6 +48,13 @@ impl RecentRows {
         }
     }
 
+    /// Forgets those of a table that is dropped, or of all tables where that is not known: a new one may draw its id.
+    pub(crate) fn forget(&self, is_gone: impl Fn(TableId) -> bool) {
+        let mut kept = self.kept.lock();
+        kept.rows.retain(|(table, _), _| !is_gone(*table));
+        kept.order.retain(|(table, _)| !is_gone(*table));
+    }
+
     /// The rows of these batches, when all of them are here.
     pub(crate) fn all(&self, table: TableId, deltas: &[DeltaMeta]) -> Option<Vec<Bytes>> {
         let kept = self.kept.lock();
@@ -82,5 +89,14 @@ mod tests {
         assert!(recent.all(TableId(1), &[delta(10)]).is_some());
         recent.keep("b", vec![rows(1, 1)]);
         assert_eq!(recent.all(TableId(1), &[delta(10)]), None);
+    }
+
+    #[test]
+    fn rows_of_a_dropped_table_are_forgotten() {
+        let recent = RecentRows::default();
+        recent.keep("a", vec![rows(1, 1), rows(2, 1)]);
+        recent.forget(|table| table == TableId(1));
+        assert_eq!(recent.all(TableId(1), &[delta(1)]), None);
+        assert_eq!(recent.all(TableId(2), &[delta(1)]), Some(vec![rows(2, 1).rows]));
     }
 }

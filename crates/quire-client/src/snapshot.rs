@@ -1,5 +1,6 @@
 //! Snapshots: the last view, brought up to date by one request that many callers share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_proto::v1;
-use quire_types::{Change, Lsn, TableId};
+use quire_types::{CatalogChange, Change, Lsn, TableId};
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -219,6 +220,14 @@ async fn ask(node: &Node, known: Option<&Known>) -> Result<Answer, Status> {
 
 /// Makes the view that `answer` describes, asked for after so many changes of definitions, and keeps it. Readers of the last view keep theirs.
 fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
+    let dropped = answer.changes.iter().filter_map(|change| match change {
+        Change::Catalog(CatalogChange::DropTable { id, .. }) => Some(*id),
+        _ => None,
+    });
+    let dropped: BTreeSet<TableId> = dropped.collect();
+    if answer.full || !dropped.is_empty() {
+        inner.recent_rows.forget(|table| answer.full || dropped.contains(&table));
+    }
     inner.recent_rows.keep(&answer.log_id, answer.rows);
     let mut state = inner.snapshots.state.lock();
     let view = match known {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
 use quire_scan::compact;
-use quire_types::{ColumnDef, DeltaMeta, RowId, TableDef, TableId, TableView};
+use quire_types::{ColumnDef, DeltaMeta, Lsn, RowId, TableDef, TableId, TableView};
 
 use crate::SqlError;
 use crate::table::unique_key::UniqueKey;
@@ -21,6 +21,13 @@ const BYTES_MAX: usize = 256 << 20;
 /// Rows from which a run grows no more: it will be sealed soon.
 const RUN_ROWS_MAX: usize = 131_072;
 
+/// A batch's first row id, and its commit. The id alone does not tell it: a table may have drawn the id of one that was dropped.
+type Start = (u64, Lsn);
+
+fn start(delta: &DeltaMeta) -> Start {
+    (delta.first.0, delta.lsn)
+}
+
 /// Consecutive delta rows.
 pub(crate) struct Run {
     /// The id of the first row; the others follow without gap.
@@ -29,14 +36,14 @@ pub(crate) struct Run {
     pub(crate) rows: RecordBatch,
     /// What they take in memory.
     bytes: usize,
-    /// The first row id of each delta batch in it.
-    starts: Vec<u64>,
+    /// Of each delta batch in it.
+    starts: Vec<Start>,
     /// By positions of the key's columns, and how it is computed of them: (hash of the key, position), ascending.
     indexes: Mutex<HashMap<(Vec<usize>, Option<u64>), Arc<Vec<(u64, u32)>>>>,
 }
 
 impl Run {
-    fn new(first: RowId, rows: RecordBatch, starts: Vec<u64>) -> Run {
+    fn new(first: RowId, rows: RecordBatch, starts: Vec<Start>) -> Run {
         Run { first, bytes: rows.get_array_memory_size(), rows, starts, indexes: Mutex::default() }
     }
 
@@ -46,8 +53,8 @@ impl Run {
 
     /// The batches `from..to` of it, as a run.
     fn part(&self, from: usize, to: usize) -> Run {
-        let first = self.starts[from];
-        let end = self.starts.get(to).copied().unwrap_or_else(|| self.end());
+        let first = self.starts[from].0;
+        let end = self.starts.get(to).map_or_else(|| self.end(), |(first, _)| *first);
         let rows = self.rows.slice((first - self.first.0) as usize, (end - first) as usize);
         Run::new(RowId(first), rows, self.starts[from..to].to_vec())
     }
@@ -136,7 +143,7 @@ impl DeltaRuns {
         let mut next = 0;
         while let Some(delta) = deltas.get(next) {
             let at = runs.partition_point(|run| run.first.0 <= delta.first.0).checked_sub(1);
-            let held = at.and_then(|at| runs[at].starts.binary_search(&delta.first.0).ok().map(|from| (at, from)));
+            let held = at.and_then(|at| runs[at].starts.binary_search(&start(delta)).ok().map(|from| (at, from)));
             let Some((at, from)) = held else {
                 missing.push(*delta);
                 next += 1;
@@ -144,11 +151,11 @@ impl DeltaRuns {
             };
             let run = &runs[at];
             let starts = &run.starts[from..];
-            let whole = deltas.get(next + starts.len() - 1).is_some_and(|last| Some(&last.first.0) == starts.last());
+            let whole = deltas.get(next + starts.len() - 1).is_some_and(|last| Some(&start(last)) == starts.last());
             let taken = match whole {
                 true => starts.len(),
                 // A part of it was sealed.
-                false => starts.iter().enumerate().take_while(|(i, s)| deltas.get(next + i).is_some_and(|d| d.first.0 == **s)).count(),
+                false => starts.iter().enumerate().take_while(|(i, s)| deltas.get(next + i).is_some_and(|d| start(d) == **s)).count(),
             };
             if taken < run.starts.len() {
                 runs[at] = Arc::new(run.part(from, from + taken));
@@ -171,6 +178,9 @@ impl DeltaRuns {
             definitions.truncate(DEFINITIONS_MAX);
         }
         let Some(held) = definitions.first_mut() else { return Ok(()) };
+        if batches.iter().any(|(delta, _)| held.has_other_rows(delta)) {
+            held.runs.clear();
+        }
         let mut group: Vec<(DeltaMeta, RecordBatch)> = vec![];
         for (delta, rows) in batches {
             if group.last().is_some_and(|(last, _)| last.first.0 + last.rows != delta.first.0) {
@@ -194,11 +204,17 @@ impl TableRuns {
         at.is_some_and(|at| self.runs[at].end() > first.0)
     }
 
+    /// Whether rows of another commit have ids of this batch: they are those of a table that is gone.
+    fn has_other_rows(&self, delta: &DeltaMeta) -> bool {
+        let last = self.runs.partition_point(|run| run.first.0 < delta.first.0 + delta.rows).checked_sub(1).map(|at| &self.runs[at]);
+        last.is_some_and(|run| run.end() > delta.first.0 && run.starts.binary_search(&start(delta)).is_err())
+    }
+
     /// Consecutive batches as one run, merged with its neighbours.
     fn add(&mut self, group: Vec<(DeltaMeta, RecordBatch)>) -> Result<(), SqlError> {
         let Some((first, rows)) = group.first() else { return Ok(()) };
         let (first, schema) = (first.first, rows.schema());
-        let starts = group.iter().map(|(delta, _)| delta.first.0).collect();
+        let starts = group.iter().map(|(delta, _)| start(delta)).collect();
         let rows = concatenated(&schema, group.iter().map(|(_, rows)| rows))?;
         let mut at = self.runs.partition_point(|run| run.first < first);
         self.runs.insert(at, Arc::new(Run::new(first, rows, starts)));
@@ -229,7 +245,7 @@ fn concatenated<'a>(
 #[allow(clippy::unwrap_used)]
 mod tests {
     use proptest::prelude::*;
-    use quire_types::{ColumnId, ConstraintDef, ConstraintKind, Lsn, SchemaId, SqlType};
+    use quire_types::{ColumnId, ConstraintDef, ConstraintKind, SchemaId, SqlType};
 
     use super::*;
 
@@ -293,6 +309,23 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_table_with_the_id_of_a_dropped_one_has_its_own_rows() {
+        let table = table();
+        for (first, rows) in [(1, 3), (1, 1), (2, 5)] {
+            let runs = DeltaRuns::default();
+            runs.insert(&table, vec![batch(&table, 1, 3)]).unwrap();
+            let delta = DeltaMeta { lsn: Lsn(9), ..batch(&table, first, rows).0 };
+            let (_, own) = batch(&table, 100, rows);
+            let view = TableView { delta: [delta].into_iter().collect(), ..TableView::default() };
+            let (found, missing) = runs.cover(&table, &view);
+            assert_eq!((found.len(), missing), (0, vec![delta]));
+            runs.insert(&table, vec![(delta, own.clone())]).unwrap();
+            let (found, missing) = runs.cover(&table, &view);
+            assert_eq!((found.iter().map(|run| run.rows.clone()).collect::<Vec<_>>(), missing), (vec![own], vec![]));
+        }
+    }
+
     /// The changes of one row that are in a run cost its next change no look at their keys.
     #[test]
     fn deleted_rows_are_left_out_before_their_keys_are_read() {
@@ -302,7 +335,7 @@ mod tests {
         let rows = RecordBatch::try_new(schema, vec![Arc::new(arrow::array::Int64Array::from(vec![7; 1000]))]).unwrap();
         let wanted = rows.slice(0, 1);
         let hash = key.hashes(&wanted).unwrap()[0];
-        let run = Run::new(RowId(1), rows, vec![1]);
+        let run = Run::new(RowId(1), rows, vec![(1, Lsn(1))]);
         let asked = std::cell::Cell::new(0);
         let is_live = |row: RowId| {
             asked.set(asked.get() + 1);
