@@ -1,5 +1,5 @@
 //! `coalesce`, `greatest`, `least` and `nullif`, where the planner finds no type for their arguments: for a date and a text, which is read as a date,
-//! and for numerics with all their digits beside other numbers; and where the greatest, or what is equal, is another one to Arrow.
+//! for numerics with all their digits beside other numbers, and for kindred types; and where the greatest, or what is equal, is another one to Arrow.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

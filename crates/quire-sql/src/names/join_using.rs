@@ -1,7 +1,7 @@
 //! `JOIN … USING` and `NATURAL JOIN`, written out.
 //!
 //! Such a join gives one column for the two that it compares: the left one's, of a right join the right one's, of a full join whichever is there;
-//! of numbers or moments of two types it has the wider one.
+//! of two types it has the wider one, where both are known: of columns of tables and views.
 //! The planner knows that in a select list only, and takes such a name elsewhere for ambiguous or, within a subquery, for a column of the query
 //! around it. So the condition is written as ON, the name of such a column as what it stands for, and `*` as the columns in their order.
 //!

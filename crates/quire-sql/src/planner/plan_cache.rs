@@ -330,8 +330,8 @@ fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
 }
 
 /// Whether a plan would be the same at another time and in another session, as long as its tables are and nobody asked for the time while it was
-/// made. Not if it reads what is no table of ours, or calls what depends on more than its arguments and the settings: the optimizer computes
-/// what it can.
+/// made. Not if it reads anything but our tables and its own recursion, or calls what depends on more than its arguments and the settings: the
+/// optimizer computes what it can.
 fn lasts(plan: &LogicalPlan) -> Result<bool> {
     let mut lasts = true;
     plan.apply_throughout(|node| {
