@@ -29,7 +29,8 @@ pub struct SequenceDef {
     pub owner: Option<(TableId, ColumnId)>,
     /// Where it is. Values up to here have been given to compute nodes.
     pub position: SequencePosition,
-    /// Counts definition changes and `setval`s: what a compute node took under an earlier one is void.
+    /// Counts definition changes and `setval`s: what a compute node took under an earlier one is void. Its upper half may be
+    /// drawn when the sequence is made, to tell it from a dropped one that had its id.
     pub epoch: u64,
 }
 

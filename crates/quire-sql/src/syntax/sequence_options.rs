@@ -212,7 +212,7 @@ impl SequenceOptions {
             cycle: false,
             owner: None,
             position: SequencePosition { last: 0, called: false },
-            epoch: 0,
+            epoch: quire_kit::random::below(1 << 31) << u32::BITS,
         };
         let bounds = SequenceOptions { min: self.min.or(Some(None)), max: self.max.or(Some(None)), ..self.clone() };
         let mut sequence = bounds.bounded(fresh)?;
@@ -333,7 +333,7 @@ mod tests {
         let create = |text: &str| parse(text).and_then(|p| p.options.create(SchemaId(1), "s".into(), SqlType::Int8)).expect("it fits");
         let alter = |old: &SequenceDef, text: &str| parse(text).and_then(|p| p.options.alter(old));
         let narrow = alter(&create("s"), "s AS smallint").expect("it fits");
-        assert_eq!((narrow.min, narrow.max, narrow.epoch), (1, i16::MAX.into(), 1));
+        assert_eq!((narrow.min, narrow.max, narrow.epoch as u32), (1, i16::MAX.into(), 1));
         let restarted = alter(&create("s START 3 MINVALUE 2"), "s RESTART").expect("it fits");
         assert_eq!(restarted.position, SequencePosition { last: 3, called: false });
         assert_eq!(alter(&create("s"), "s RESTART 0").expect_err("below the minimum").code, "22023");

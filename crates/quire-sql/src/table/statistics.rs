@@ -10,7 +10,7 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{ColumnStatistics, ScalarValue, Statistics};
 use parking_lot::Mutex;
 use quire_scan::{OwnRows, datum_scalar};
-use quire_types::{ColumnDef, ColumnId, Datum, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView};
+use quire_types::{ColumnDef, ColumnId, Datum, DeltaMeta, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView};
 
 /// Tables of which summaries are kept; one is some kilobytes.
 const TABLES_MAX: usize = 10_000;
@@ -21,8 +21,8 @@ const LIKE_A_KEY: f64 = 0.5;
 #[derive(Default)]
 pub(crate) struct ManifestStatistics {
     tables: Mutex<HashMap<TableId, Held>>,
-    /// Of tables that are all delta, with their first and next row id at the time.
-    small: Mutex<HashMap<TableId, ((RowId, RowId), Arc<Vec<Summary>>)>>,
+    /// Of tables that are all delta, with their first batch and next row id at the time.
+    small: Mutex<HashMap<TableId, ((DeltaMeta, RowId), Arc<Vec<Summary>>)>>,
 }
 
 /// A table without segments is looked at itself while it has no more rows than this: a millisecond's work.
@@ -112,7 +112,7 @@ impl ManifestStatistics {
         view: &TableView,
         delta: impl FnOnce() -> Option<Vec<RecordBatch>>,
     ) -> Option<Arc<Vec<Summary>>> {
-        let rows = (view.delta.first()?.first, view.next_row_id);
+        let rows = (*view.delta.first()?, view.next_row_id);
         if let Some((_, summaries)) = self.small.lock().get(&table.id).filter(|(of, held)| *of == rows && held.len() == table.columns.len())
         {
             return Some(summaries.clone());

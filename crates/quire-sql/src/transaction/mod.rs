@@ -18,6 +18,7 @@ pub(crate) mod row_events;
 pub(crate) mod row_locks;
 pub(crate) mod row_queue;
 pub(crate) mod scope;
+mod sequence_blocks;
 pub(crate) mod sequences;
 pub(crate) mod state;
 pub(crate) mod statement_shape;

@@ -7,7 +7,7 @@
 //! A sequence that the transaction itself has made or altered is not in the log yet: the session moves it, and the commit carries
 //! where it has come.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -18,49 +18,18 @@ use quire_types::{CatalogChange, Isolation, Outcome, SequenceDef, SequencePositi
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
 use crate::transaction::scope::ScopeCell;
+use crate::transaction::sequence_blocks::{Blocks, Identity, identity};
 use crate::transaction::state::Transaction;
 
-/// Values of a node's first block of a sequence. Each further one is twice as large: a log entry for 32 rows, then for 64, ….
-const BLOCK_FIRST: u64 = 32;
-/// So many values are lost at most when a node stops, and so few log entries are needed by one that inserts without end.
-const BLOCK_MAX: u64 = 4096;
 /// Other nodes take blocks of the same sequence at the same moment; each attempt is one of theirs that succeeded.
 const ATTEMPTS_MAX: usize = 100;
 
 /// What a compute node has taken and not given out. Shared by its sessions.
 pub(crate) struct Sequences {
     client: StorageClient,
-    blocks: Mutex<HashMap<TableId, Block>>,
+    blocks: Mutex<Blocks>,
     /// One refill at a time.
     refill: tokio::sync::Mutex<()>,
-}
-
-/// Values of one sequence.
-struct Block {
-    epoch: u64,
-    increment: i64,
-    /// (first value, how many)
-    runs: VecDeque<(i64, u64)>,
-    /// Size of the next block.
-    next_size: u64,
-}
-
-impl Block {
-    fn left(&self) -> u64 {
-        self.runs.iter().map(|(_, count)| count).sum()
-    }
-
-    fn pop(&mut self) -> Option<i64> {
-        let (first, count) = self.runs.front_mut()?;
-        let value = *first;
-        *count -= 1;
-        if *count == 0 {
-            self.runs.pop_front();
-        } else {
-            *first += self.increment;
-        }
-        Some(value)
-    }
 }
 
 impl Sequences {
@@ -70,51 +39,35 @@ impl Sequences {
 
     /// The next `count` values of a committed sequence, as the statement's snapshot shows it.
     async fn next(&self, seen: &SequenceDef, count: u64) -> Result<Vec<i64>, SqlError> {
-        if let Some(values) = self.in_memory(seen, count) {
+        if let Some(values) = self.blocks.lock().next(seen, count) {
             return Ok(values);
         }
         let _one = self.refill.lock().await;
         loop {
             // Another session may have filled it while this one waited.
-            if let Some(values) = self.in_memory(seen, count) {
+            if let Some(values) = self.blocks.lock().next(seen, count) {
                 return Ok(values);
             }
             self.take(seen, count).await?;
         }
     }
 
-    /// Values that the node has; `None` when they are too few.
-    fn in_memory(&self, seen: &SequenceDef, count: u64) -> Option<Vec<i64>> {
-        let mut blocks = self.blocks.lock();
-        let block = blocks.get_mut(&seen.id)?;
-        if block.epoch < seen.epoch {
-            blocks.remove(&seen.id);
-            return None;
-        }
-        if block.left() < count {
-            return None;
-        }
-        (0..count).map(|_| block.pop()).collect()
-    }
-
     /// Takes another block, by a log entry of its own.
     async fn take(&self, seen: &SequenceDef, count: u64) -> Result<(), SqlError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
-            let Some(sequence) = view.catalog.sequences.get(&seen.id).cloned() else {
+            let Some(sequence) = view.catalog.sequences.get(&seen.id).filter(|now| identity(now) == identity(seen)).cloned() else {
                 return Err(SqlError::new("42P01", format!("relation \"{}\" does not exist", seen.name)));
             };
-            let (size, left) = match self.blocks.lock().get(&seen.id) {
-                Some(block) if block.epoch == sequence.epoch => (block.next_size, block.left()),
-                _ => (BLOCK_FIRST, 0),
-            };
+            self.blocks.lock().forget_dropped(&view.catalog);
+            let (size, left) = self.blocks.lock().next_size(&sequence);
             let wanted = size.max(sequence.cache.unsigned_abs()).max(count.saturating_sub(left));
             let Some((first, taken, to)) = sequence.take(wanted) else { return Err(exhausted(&sequence)) };
             let mut transaction = Transaction::begin(view, Isolation::ReadCommitted, false, 0);
             transaction.change("nextval()", CatalogChange::MoveSequence { id: sequence.id, from: sequence.position, to })?;
             match self.client.commit(transaction.into_commit()?).await.map_err(client_error)? {
                 Outcome::Committed(_) => {
-                    self.keep(&sequence, (first, taken), size);
+                    self.blocks.lock().keep(&sequence, (first, taken), size);
                     return Ok(());
                 }
                 Outcome::CatalogConflict(_) => {}
@@ -124,41 +77,11 @@ impl Sequences {
         Err(SqlError::new("40001", format!("sequence \"{}\" is in too much demand", seen.name)).with_hint("Give it a larger CACHE."))
     }
 
-    fn keep(&self, sequence: &SequenceDef, run: (i64, u64), size: u64) {
-        let mut blocks = self.blocks.lock();
-        let fresh = || Block { epoch: sequence.epoch, increment: sequence.increment, runs: VecDeque::new(), next_size: BLOCK_FIRST };
-        let block = blocks.entry(sequence.id).or_insert_with(fresh);
-        if block.epoch < sequence.epoch {
-            *block = fresh();
-        }
-        // A block of an epoch that has passed meanwhile is a gap.
-        if block.epoch == sequence.epoch {
-            block.runs.push_back(run);
-            block.next_size = (size * 2).min(BLOCK_MAX);
-        }
-    }
-
-    /// The value that this node gave out last, when it has the sequence's latest values.
-    fn given_out(&self, sequence: &SequenceDef) -> Option<SequencePosition> {
-        let blocks = self.blocks.lock();
-        let block = blocks.get(&sequence.id).filter(|b| b.epoch == sequence.epoch)?;
-        let (first, _) = block.runs.front()?;
-        let (last, count) = block.runs.back()?;
-        let end = i128::from(*last) + i128::from(block.increment) * i128::from(count.saturating_sub(1));
-        if end != i128::from(sequence.position.last) {
-            return None;
-        }
-        match first.checked_sub(block.increment).filter(|last| *last >= sequence.min && *last <= sequence.max) {
-            Some(last) => Some(SequencePosition { last, called: true }),
-            None => Some(SequencePosition { last: *first, called: false }),
-        }
-    }
-
     /// `setval`: a log entry of its own, which makes void what nodes have taken.
     async fn set(&self, seen: &SequenceDef, position: SequencePosition) -> Result<(), SqlError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
-            let Some(old) = view.catalog.sequences.get(&seen.id).cloned() else {
+            let Some(old) = view.catalog.sequences.get(&seen.id).filter(|now| identity(now) == identity(seen)).cloned() else {
                 return Err(SqlError::new("42P01", format!("relation \"{}\" does not exist", seen.name)));
             };
             check_settable(&old, position.last)?;
@@ -168,7 +91,7 @@ impl Sequences {
             match self.client.commit(transaction.into_commit()?).await.map_err(client_error)? {
                 Outcome::Committed(_) => {
                     // This statement's snapshot does not show it yet.
-                    self.blocks.lock().remove(&seen.id);
+                    self.blocks.lock().forget(seen);
                     return Ok(());
                 }
                 Outcome::CatalogConflict(_) => {}
@@ -197,8 +120,8 @@ fn exhausted(sequence: &SequenceDef) -> SqlError {
 #[derive(Default)]
 pub(crate) struct OwnSequences {
     /// What `currval` gives.
-    values: HashMap<TableId, i64>,
-    last: Option<TableId>,
+    values: HashMap<Identity, i64>,
+    last: Option<Identity>,
     /// Where sequences are that the transaction has made or altered.
     uncommitted: HashMap<TableId, SequencePosition>,
 }
@@ -253,8 +176,8 @@ impl ScopeCell {
             values
         };
         let mut own = self.own_sequences().lock();
-        own.last = Some(id);
-        own.values.extend(values.last().map(|last| (id, *last)));
+        own.last = Some(identity(&sequence));
+        own.values.extend(values.last().map(|last| (identity(&sequence), *last)));
         Ok(values)
     }
 
@@ -275,7 +198,7 @@ impl ScopeCell {
             self.own_sequences().lock().uncommitted.insert(id, position);
         }
         if called {
-            self.own_sequences().lock().values.insert(id, value);
+            self.own_sequences().lock().values.insert(identity(&sequence), value);
         }
         Ok(())
     }
@@ -283,7 +206,7 @@ impl ScopeCell {
     /// `currval`.
     pub(crate) fn current_value(&self, id: TableId) -> Result<i64, SqlError> {
         let (sequence, _) = self.sequence(id)?;
-        let value = self.own_sequences().lock().values.get(&id).copied();
+        let value = self.own_sequences().lock().values.get(&identity(&sequence)).copied();
         value.ok_or_else(|| SqlError::new("55000", format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name)))
     }
 
@@ -299,6 +222,6 @@ impl ScopeCell {
         if let Some(position) = self.own_sequences().lock().uncommitted(sequence.id) {
             return position;
         }
-        self.sequences().ok().and_then(|s| s.given_out(sequence)).unwrap_or(sequence.position)
+        self.sequences().ok().and_then(|s| s.blocks.lock().given_out(sequence)).unwrap_or(sequence.position)
     }
 }
