@@ -1,20 +1,21 @@
 //! Looking for values in arrays: `array_position`, `array_remove`, `&&`, `@>`, ANY and ALL.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Builder, ListArray, ListBuilder, make_comparator};
-use arrow::compute::kernels::cmp::{self, not_distinct};
-use arrow::compute::{SortOptions, cast, filter, ilike, interleave, like, nilike, nlike, not};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Builder, ListBuilder, Scalar, make_comparator};
+use arrow::compute::{SortOptions, cast, filter, ilike, interleave, like, nilike, nlike};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::{SqlType, is_range};
 
+use super::array_pairs::{Items, Pairs};
 use super::arrays::{
     Made, gathered, item_of, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
 };
-use super::canonical::{as_compared, canonical_array};
+use super::canonical::canonical_array;
 use super::column_builders::{bools, int4s};
 use super::constant_sets::{with_constant, with_one_array};
 use super::enums::{lists_of_places, places_of};
@@ -47,20 +48,6 @@ pub(super) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Which items of a row's list are the row's value, NULL being equal to NULL.
-fn matches(list: &ListArray, value: &ArrayRef, row: usize) -> Result<BooleanArray> {
-    same_as(&as_compared(&list.value(row))?, as_compared(&value.slice(row, 1))?)
-}
-
-/// Which items are one value. Arrow's kernel takes no rows as values.
-fn same_as(items: &ArrayRef, one: ArrayRef) -> Result<BooleanArray> {
-    if !items.data_type().is_nested() {
-        return Ok(not_distinct(items, &arrow::array::Scalar::new(one))?);
-    }
-    let compare = make_comparator(items, &one, SortOptions::default())?;
-    Ok((0..items.len()).map(|at| Some(compare(at, 0).is_eq())).collect())
-}
-
 /// 0A000 for an array of several dimensions; else the number of its first item.
 fn first_of(arrays: &Arrays, row: usize, doing: &str) -> Result<i32> {
     match arrays.shape(row).dimensions() {
@@ -72,6 +59,7 @@ fn first_of(arrays: &Arrays, row: usize, doing: &str) -> Result<i32> {
 
 fn position(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
+    let pairs = Pairs::of_values(&value, &arrays.lists)?;
     let starts = (call.arrays.len() > 2).then(|| call.int4(2));
     let mut out = vec![];
     for row in call.each_row() {
@@ -88,14 +76,14 @@ fn position(call: &Call) -> Result<ArrayRef> {
             Some(starts) => usize::try_from(i64::from(starts.value(row)) - i64::from(first)).unwrap_or(0),
             None => 0,
         };
-        let found = matches(&arrays.lists, &value, row)?;
-        out.push(Ok((start..found.len()).find(|i| found.value(*i)).map(|i| first + i as i32)));
+        out.push(Ok(pairs.matches(row).skip(start).position(|is_it| is_it).map(|i| first + (start + i) as i32)));
     }
     int4s(out.into_iter())
 }
 
 fn positions(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
+    let pairs = Pairs::of_values(&value, &arrays.lists)?;
     let mut builder = ListBuilder::new(Int32Builder::new()).with_field(Field::new("item", DataType::Int32, true));
     for row in call.each_row() {
         let row = row?;
@@ -104,8 +92,7 @@ fn positions(call: &Call) -> Result<ArrayRef> {
             continue;
         }
         let first = first_of(&arrays, row, "searching for elements in")?;
-        let found = matches(&arrays.lists, &value, row)?;
-        builder.append_value((0..found.len()).filter(|i| found.value(*i)).map(|i| Some(first + i as i32)));
+        builder.append_value(pairs.matches(row).enumerate().filter(|(_, is_it)| *is_it).map(|(i, _)| Some(first + i as i32)));
     }
     Ok(Arc::new(builder.finish()))
 }
@@ -139,12 +126,13 @@ pub(super) fn reached(call: &Call) -> Result<ArrayRef> {
 
 fn remove(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
+    let pairs = Pairs::of_values(&value, &arrays.lists)?;
     let row = |row: usize| -> Result<Made> {
         if arrays.lists.is_null(row) {
             return Ok(None);
         }
         let first = first_of(&arrays, row, "removing elements from")?;
-        let kept = filter(&arrays.lists.value(row), &not(&matches(&arrays.lists, &value, row)?)?)?;
+        let kept = filter(&arrays.lists.value(row), &pairs.others(row))?;
         let shape = Shape::new(&[Dimension { first, length: kept.len() as i32 }]).map_err(|error| sql_error(SqlError::from(error)))?;
         Ok(Some((shape, kept)))
     };
@@ -156,10 +144,10 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
     let (arrays, old) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.home)?);
     let new = values_as(&call.arrays[2], &item, call.home)?;
+    let pairs = Pairs::of_values(&old, &arrays.lists)?;
     let row = |row: usize| -> Result<Made> {
         let Some((shape, values)) = whole(&arrays, row) else { return Ok(None) };
-        let found = matches(&arrays.lists, &old, row)?;
-        let picks: Vec<(usize, usize)> = (0..values.len()).map(|i| if found.value(i) { (1, row) } else { (0, i) }).collect();
+        let picks: Vec<(usize, usize)> = pairs.matches(row).enumerate().map(|(i, is_it)| if is_it { (1, row) } else { (0, i) }).collect();
         Ok(Some((shape, interleave(&[&values, &new], &picks)?)))
     };
     let rows = call.each_row().map(|at| row(at?)).collect::<Result<Vec<_>>>()?;
@@ -170,6 +158,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
 fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
     let (one, other) = lists_alike(call)?;
     let (one, other) = (one.lists, other.lists);
+    let pairs = Pairs::new(Items::of_lists(&other)?, Items::of_lists(&one)?)?;
     let mut out = vec![];
     for row in call.each_row() {
         let row = row?;
@@ -177,16 +166,7 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
             out.push(Ok(None));
             continue;
         }
-        let (items, wanted) = (as_compared(&one.value(row))?, as_compared(&other.value(row))?);
-        let mut answer = !any;
-        for i in 0..wanted.len() {
-            let found = wanted.is_valid(i) && same_as(&items, wanted.slice(i, 1))?.true_count() > 0;
-            if found == any {
-                answer = any;
-                break;
-            }
-        }
-        out.push(Ok(Some(answer)));
+        out.push(Ok(Some(decided(pairs.found(row).map(Some), any) == Some(true))));
     }
     bools(out.into_iter())
 }
@@ -227,6 +207,7 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     if let Some(SqlType::Enum(id)) = SqlType::of_field(&call.fields[1]) {
         (lists, value) = (lists_of_places(&lists, id, call.home)?, places_of(&value, id, call.home)?);
     }
+    let pairs = Pairs::of_values(&value, &lists)?;
     let (mut out, mut compiled) = (vec![], regexp::Compiled::default());
     for row in call.each_row() {
         let row = row?;
@@ -234,33 +215,51 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
             out.push(Ok(None));
             continue;
         }
-        let items = as_compared(&lists.value(row))?;
-        let one = arrow::array::Scalar::new(as_compared(&value.slice(row, 1))?);
-        let truths = match call.text(0).value(row) {
-            "=" => cmp::eq(&one, &items)?,
-            "<>" => cmp::neq(&one, &items)?,
-            "<" => cmp::lt(&one, &items)?,
-            "<=" => cmp::lt_eq(&one, &items)?,
-            ">" => cmp::gt(&one, &items)?,
-            ">=" => cmp::gt_eq(&one, &items)?,
-            _ if !is_text(&ty) => return Err(refused()),
-            "~~" => like(&one, &items)?,
-            "~~*" => ilike(&one, &items)?,
-            "!~~" => nlike(&one, &items)?,
-            "!~~*" => nilike(&one, &items)?,
-            op @ ("~" | "~*" | "!~" | "!~*") => matched(&value.slice(row, 1), &items, op, &mut compiled)?,
-            other => return Err(sql_error(SqlError::unsupported(format!("{other} with ANY or ALL of an array")))),
-        };
-        let decided = truths.iter().any(|t| t == Some(any));
-        out.push(Ok(if decided {
-            Some(any)
-        } else if truths.null_count() > 0 {
-            None
-        } else {
-            Some(!any)
+        let op = call.text(0).value(row);
+        out.push(Ok(match comparison(op) {
+            Some(holds) => decided(pairs.orders(row).map(|order| order.map(holds)), any),
+            None if is_text(&ty) => decided(by_patterns(value.slice(row, 1), &lists.value(row), op, &mut compiled)?.iter(), any),
+            None => return Err(refused()),
         }));
     }
     bools(out.into_iter())
+}
+
+/// What ANY or ALL makes of truths.
+fn decided(truths: impl Iterator<Item = Option<bool>>, any: bool) -> Option<bool> {
+    let mut answer = Some(!any);
+    for truth in truths {
+        if truth == Some(any) {
+            return truth;
+        }
+        answer = answer.and(truth);
+    }
+    answer
+}
+
+fn comparison(op: &str) -> Option<fn(Ordering) -> bool> {
+    Some(match op {
+        "=" => Ordering::is_eq,
+        "<>" => Ordering::is_ne,
+        "<" => Ordering::is_lt,
+        "<=" => Ordering::is_le,
+        ">" => Ordering::is_gt,
+        ">=" => Ordering::is_ge,
+        _ => return None,
+    })
+}
+
+/// What LIKE, `~` or one of their kinds says of one text and each of some patterns.
+fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
+    let kernel = match op {
+        "~~" => like,
+        "~~*" => ilike,
+        "!~~" => nlike,
+        "!~~*" => nilike,
+        "~" | "~*" | "!~" | "!~*" => return matched(&text, patterns, op, compiled),
+        other => return Err(sql_error(SqlError::unsupported(format!("{other} with ANY or ALL of an array")))),
+    };
+    Ok(kernel(&Scalar::new(text), patterns)?)
 }
 
 /// What `~` or one of its kind says of one text and each of some patterns.

@@ -98,6 +98,7 @@ mod array_making;
 pub use array_making::{ELEMENTS, ITEMS, LISTED, STACKED};
 mod array_measures;
 mod array_order;
+mod array_pairs;
 mod array_search;
 mod array_text;
 mod arrays;

@@ -16,6 +16,7 @@ use crate::syntax::user_calls::may_vary;
 /// More rows are data that a program has written out, and to plan a query for each would take longer than all the rest.
 const QUERIES_MAX: usize = 64;
 
+static BOOLEAN: DataType = DataType::Boolean;
 static INTERVAL: DataType = DataType::Interval { fields: None, precision: None };
 
 /// What a row says of its column's type.
@@ -91,13 +92,14 @@ pub(crate) fn agree(values: &mut Values) {
 }
 
 /// Whether a column may have values of several types, of which the text does not tell all: `VALUES (price), (sqrt(2)), (0)`. The planner would
-/// make numerics of floats, and refuse NULL beside a table's `jsonb`. Queries under UNION ALL meet as they should.
+/// make numerics of floats, and refuse NULL beside a table's `jsonb` and `'2025-01-01'` beside `now()`. Queries under UNION ALL meet as they should.
 pub(crate) fn may_be_mixed(values: &Values) -> bool {
     let columns = values.rows.first().map_or(0, |row| row.len());
     let may_mix = |column: usize| {
         let items = || values.rows.iter().map(|row| &row[column]);
         items().any(|item| is_column(item) || has_fractions(item))
             || items().any(|item| of_item(item).0 == Said::Unknown) && items().all(may_be_number)
+            || items().any(is_quoted) && items().any(|item| of_item(item).0 == Said::Unknown && !matches!(item, Expr::Value(_)))
     };
     // Those queries run at the same time.
     let is_in_turn = || values.rows.iter().flat_map(|row| row.iter()).any(may_vary);
@@ -279,6 +281,7 @@ fn of_item(item: &Expr) -> (Said, Option<&DataType>) {
             Value::Null => (Said::Null, None),
             Value::SingleQuotedString(_) => (Said::Quoted, None),
             Value::Placeholder(_) => (Said::Unknown, None),
+            Value::Boolean(_) => (Said::Plain, Some(&BOOLEAN)),
             _ => (Said::Plain, None),
         },
         _ => (Said::Unknown, None),
