@@ -11,17 +11,19 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, Join, JoinConstraint, JoinOperator, NamedWindowDefinition, NamedWindowExpr,
-    ObjectName, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor, TableWithJoins,
-    VisitorMut,
+    BinaryOperator, Delete, Distinct, Expr, GroupByExpr, Ident, Join, JoinConstraint, JoinOperator, NamedWindowDefinition, NamedWindowExpr,
+    ObjectName, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias, TableFactor,
+    TableWithJoins, Update, UpdateTableFromKind, VisitorMut,
 };
 use quire_functions::functions::kindred;
 use quire_types::{SqlType, TypeId};
 use quire_walk::VisitMut;
 
+use crate::names::free_names;
 use crate::names::functions::WIDER;
 use crate::names::resolver::Resolver;
-use crate::names::rows_in_changes::returned;
+use crate::names::row_types::factors;
+use crate::names::rows_in_changes::{changed_tables, returned};
 use crate::names::unnested_rows;
 use crate::names::whole_rows::name_of;
 use crate::postgres::relations;
@@ -30,6 +32,7 @@ use crate::syntax::casts::cast_to;
 use crate::syntax::column_names::{column_name, derived_names, item_name, marked};
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::{fold, split};
+use crate::syntax::queries;
 use crate::syntax::set_returning::{declared_column, gives_members, has_one_column};
 use crate::syntax::type_names::roomy;
 
@@ -54,6 +57,21 @@ impl VisitorMut for Search {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         if select.from.iter().any(merges) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<()> {
+        if changed_tables(statement).into_iter().any(merges) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+}
+
+/// `(a JOIN b USING (id)) j` as a subquery: the planner would give the merged column twice. Not if a relation in it may read one outside.
+pub(super) fn as_subquery(factor: &mut TableFactor) {
+    if let TableFactor::NestedJoin { table_with_joins: join, alias: Some(alias) } = factor
+        && merges(join)
+        && !factors(std::slice::from_ref(join)).into_iter().any(free_names::may_be_lateral)
+    {
+        let rows = queries::select(vec![queries::all_columns()], vec![join.as_ref().clone()], None);
+        *factor = queries::derived(rows, alias.name.clone(), alias.columns.iter().map(|column| column.name.clone()).collect()).relation;
     }
 }
 
@@ -110,32 +128,40 @@ fn position(columns: &[Column], name: &str) -> Option<usize> {
     found.next().filter(|_| found.next().is_none())
 }
 
+struct With {
+    name: String,
+    columns: Option<Vec<String>>,
+    is_listed: bool,
+}
+
+/// Whether the text of a relation tells its columns.
+fn is_listed(query: &Query, alias: &TableAlias) -> bool {
+    !alias.columns.is_empty() || derived_names(&query.body).is_some()
+}
+
 pub(super) struct Written<'a> {
     resolver: &'a Resolver<'a>,
-    /// Names and columns of the WITH queries in sight, innermost last.
-    withs: Vec<Vec<(String, Option<Vec<String>>)>>,
+    /// The WITH queries in sight, innermost last.
+    withs: Vec<Vec<With>>,
+    /// Whether LATERAL gets all columns with their relations, and not only those that are merged.
+    names_all_before: bool,
 }
 
 impl<'a> Written<'a> {
     pub(super) fn new(resolver: &'a Resolver<'a>) -> Written<'a> {
-        Written { resolver, withs: vec![] }
+        Written { resolver, withs: vec![], names_all_before: false }
     }
 }
 
 impl Written<'_> {
     /// The columns of a relation, and what stands for each; `None` if they are not known.
     pub(super) fn columns_of(&mut self, factor: &TableFactor) -> Option<Vec<(String, Expr)>> {
-        Some(self.relation(&mut factor.clone())?.into_iter().map(|column| (column.name, column.expr)).collect())
+        Some(self.relation(&mut factor.clone(), &[])?.into_iter().map(|column| (column.name, column.expr)).collect())
     }
 
     /// Likewise of all relations in a FROM, in the order of `*`.
     pub(super) fn columns_in(&mut self, from: &[TableWithJoins]) -> Option<Vec<(String, Expr)>> {
         Some(self.columns(&mut from.to_vec())?.into_iter().map(|column| (column.name, column.expr)).collect())
-    }
-
-    /// Only their names.
-    fn names_in(&mut self, from: &[TableWithJoins]) -> Option<Vec<String>> {
-        Some(self.columns(&mut from.to_vec())?.into_iter().map(|column| column.name).collect())
     }
 
     /// Puts what columns stand for where an expression names them by themselves, also within its subqueries.
@@ -210,7 +236,11 @@ impl Written<'_> {
                 Some(own) => Some(named.iter().cloned().chain(own.into_iter().skip(named.len())).collect()),
                 None => Some(named).filter(|named| !named.is_empty()),
             };
-            self.withs.last_mut().expect("just pushed").push((fold(&with.alias.name), columns));
+            self.withs.last_mut().expect("just pushed").push(With {
+                name: fold(&with.alias.name),
+                columns,
+                is_listed: is_listed(&with.query, &with.alias),
+            });
         }
     }
 
@@ -223,28 +253,34 @@ impl Written<'_> {
     fn columns(&mut self, from: &mut [TableWithJoins]) -> Option<Vec<Column>> {
         let mut columns = vec![];
         for table in from {
-            columns.extend(self.joined(table)?);
+            let own = self.joined(table, &[&columns])?;
+            columns.extend(own);
         }
         Some(columns)
     }
 
-    fn joined(&mut self, table: &mut TableWithJoins) -> Option<Vec<Column>> {
-        let mut columns = self.relation(&mut table.relation)?;
+    fn joined(&mut self, table: &mut TableWithJoins, before: &[&[Column]]) -> Option<Vec<Column>> {
+        let mut columns = self.relation(&mut table.relation, before)?;
         for join in &mut table.joins {
-            let right = self.relation(&mut join.relation)?;
+            let right = self.relation(&mut join.relation, &[before, &[&columns]].concat())?;
             columns = self.join(columns, &mut join.join_operator, right)?;
         }
         Some(columns)
     }
 
-    fn relation(&mut self, factor: &mut TableFactor) -> Option<Vec<Column>> {
-        let is_listed = matches!(factor, TableFactor::Derived { subquery, .. } if derived_names(&subquery.body).is_some());
+    fn relation(&mut self, factor: &mut TableFactor, before: &[&[Column]]) -> Option<Vec<Column>> {
+        self.name_before(factor, before);
+        let mut is_marked = false;
         let mut types = vec![];
         let (name, named, known) = match factor {
             TableFactor::Table { name, alias, args: None, .. } => {
                 let bare = name.0.last()?.as_ident()?;
                 let known = match name.0.len() {
-                    1 => self.withs.iter().rev().flatten().find(|(with, _)| *with == fold(bare))?.1.clone()?,
+                    1 => {
+                        let with = self.withs.iter().rev().flatten().find(|with| with.name == fold(bare))?;
+                        is_marked = with.is_listed;
+                        with.columns.clone()?
+                    }
                     _ => {
                         let names;
                         (names, types) = self.of_catalog(name)?.into_iter().unzip();
@@ -255,9 +291,10 @@ impl Written<'_> {
                 (alias.as_ref().map_or(bare, |alias| &alias.name).clone(), named, known)
             }
             TableFactor::Derived { subquery, alias: Some(alias), .. } => {
+                is_marked = is_listed(subquery, alias);
                 (alias.name.clone(), alias.columns.clone(), self.result(subquery)?)
             }
-            TableFactor::NestedJoin { table_with_joins, alias: None } => return self.joined(table_with_joins),
+            TableFactor::NestedJoin { table_with_joins, alias: None } => return self.joined(table_with_joins, before),
             TableFactor::Function { name, alias, with_ordinality, .. }
             | TableFactor::Table { name, alias, args: Some(_), with_ordinality, .. }
                 if has_one_column(name) || name.0.last()?.as_ident().is_some_and(|function| gives_members(&fold(function))) =>
@@ -274,6 +311,11 @@ impl Written<'_> {
             TableFactor::UNNEST { alias: Some(alias), array_exprs, with_ordinality, .. } if alias.columns.len() == array_exprs.len() => {
                 let own = alias.columns.iter().map(|column| fold(&column.name)).collect();
                 (alias.name.clone(), alias.columns.clone(), numbered(own, *with_ordinality))
+            }
+            TableFactor::UNNEST { alias: Some(alias), array_exprs, with_ordinality, .. }
+                if alias.columns.is_empty() && array_exprs.len() == 1 =>
+            {
+                (alias.name.clone(), vec![], numbered(vec![fold(&alias.name)], *with_ordinality))
             }
             TableFactor::Function { alias: Some(alias), .. }
             | TableFactor::UNNEST { alias: Some(alias), .. }
@@ -292,7 +334,7 @@ impl Written<'_> {
             let before = namesakes.entry(column.clone()).and_modify(|before| *before += 1).or_default();
             let own = match *before {
                 0 => Ident::with_quote('"', column.clone()),
-                _ if is_listed => marked(&column, at),
+                _ if is_marked => marked(&column, at),
                 before => Ident::with_quote('"', format!("{column}:{before}")),
             };
             let expr = Expr::CompoundIdentifier(vec![name.clone(), own]);
@@ -343,9 +385,41 @@ impl Written<'_> {
     /// Puts what merged columns stand for into an expression, also where a subquery in it means them.
     fn name_merged<T: VisitMut>(&mut self, within: &mut T, columns: &[Column]) {
         let is_meant = |column: &&Column| column.is_merged && position(columns, &column.name).is_some();
-        let merged: HashMap<String, Expr> = columns.iter().filter(is_meant).map(|c| (c.name.clone(), c.expr.clone())).collect();
-        if !merged.is_empty() {
-            let _: ControlFlow<()> = within.visit(&mut Merged { merged, written: self, hidden: vec![], aside: vec![] });
+        let merged: HashMap<&str, &Expr> = columns.iter().filter(is_meant).map(|column| (column.name.as_str(), &column.expr)).collect();
+        if merged.is_empty() {
+            return;
+        }
+        free_names::for_each(within, self, &mut |expr| {
+            let Expr::Identifier(name) = expr else { return };
+            let Some(mut meant) = merged.get(fold(name).as_str()).copied().cloned() else { return };
+            if let Expr::CompoundIdentifier(parts) = &mut meant {
+                // Errors point where it was written.
+                parts.iter_mut().for_each(|part| part.span = name.span);
+            }
+            *expr = meant;
+        });
+    }
+
+    /// Likewise into a relation that may read those before it.
+    fn name_before(&mut self, factor: &mut TableFactor, before: &[&[Column]]) {
+        let is_meant = |column: &Column| column.is_merged || self.names_all_before;
+        if free_names::may_be_lateral(factor) && before.iter().copied().flatten().any(is_meant) {
+            let columns = before.iter().copied().flatten().map(|column| Column { is_merged: is_meant(column), ..column.clone() });
+            let columns: Vec<Column> = columns.collect();
+            // What is asked about the relations within it changes nothing.
+            let names_all = std::mem::take(&mut self.names_all_before);
+            self.name_merged(factor, &columns);
+            self.names_all_before = names_all;
+        }
+    }
+
+    /// Writes the columns that LATERAL reads of the relations before it with their relations.
+    pub(super) fn name_in_laterals(&mut self, select: &mut Select) {
+        // A FROM that still has USING is left to the planner whole. Any other is written as far as its columns are known.
+        if !select.from.iter().any(merges) {
+            self.names_all_before = true;
+            self.columns(&mut select.from);
+            self.names_all_before = false;
         }
     }
 
@@ -353,15 +427,12 @@ impl Written<'_> {
         let mut from = select.from.clone();
         let columns = self.columns(&mut from)?;
         select.from = from;
-        // LATERAL.
-        let mut relations = std::mem::take(&mut select.from);
-        self.name_merged(&mut relations, &columns);
-        select.from = relations;
+        let results = free_names::own_results(select);
         select.projection = std::mem::take(&mut select.projection).into_iter().flat_map(|item| self.items(item, &columns)).collect();
         self.name_merged(&mut select.selection, &columns);
         self.name_merged(&mut select.having, &columns);
         if let Some(Distinct::On(keys)) = &mut select.distinct {
-            self.name_merged(keys, &columns);
+            keys.iter_mut().filter(|key| !free_names::is_among(key, &results)).for_each(|key| self.name_merged(key, &columns));
         }
         for NamedWindowDefinition(_, window) in &mut select.named_window {
             if let NamedWindowExpr::WindowSpec(spec) = window {
@@ -373,6 +444,25 @@ impl Written<'_> {
             self.name_merged(keys, &columns);
         }
         Some(columns)
+    }
+
+    /// Likewise UPDATE … FROM and DELETE … USING.
+    fn change(&mut self, statement: &mut Statement) -> Option<()> {
+        let target = changed_tables(statement).first().copied()?.clone();
+        let (from, values, returning): (_, Vec<&mut Expr>, _) = match statement {
+            Statement::Update(Update { from: Some(UpdateTableFromKind::AfterSet(from)), assignments, selection, returning, .. }) => {
+                (from, assignments.iter_mut().map(|set| &mut set.value).chain(selection).collect(), returning)
+            }
+            Statement::Delete(Delete { using: Some(from), selection, returning, .. }) => (from, selection.iter_mut().collect(), returning),
+            _ => return None,
+        };
+        let mut all: Vec<TableWithJoins> = std::iter::once(target).chain(from.iter().cloned()).collect();
+        let columns = self.columns(&mut all)?;
+        *from = all.split_off(1);
+        values.into_iter().for_each(|value| self.name_merged(value, &columns));
+        let items = returning.as_mut()?;
+        *items = std::mem::take(items).into_iter().flat_map(|item| self.items(item, &columns)).collect();
+        Some(())
     }
 
     /// What stands for an item of a select list.
@@ -441,83 +531,17 @@ impl VisitorMut for Written<'_> {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<()> {
+        if changed_tables(statement).into_iter().any(merges) {
+            self.change(statement);
+        }
+        ControlFlow::Continue(())
+    }
+
     /// Those of set operations.
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         if select.from.iter().any(merges) {
             self.select(select);
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-/// Replaces names of merged columns.
-struct Merged<'a, 'b> {
-    merged: HashMap<String, Expr>,
-    written: &'a mut Written<'b>,
-    /// Columns of the subqueries that are under way: there, a name means theirs. `None`: they are not known.
-    hidden: Vec<Option<Vec<String>>>,
-    /// Those of a select and its query, for each subquery in its FROM that is under way: without LATERAL it does not see them.
-    aside: Vec<Vec<Option<Vec<String>>>>,
-}
-
-impl VisitorMut for Merged<'_, '_> {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        self.written.enter(query);
-        // Those that its ORDER BY may mean.
-        let has_names = |kind: &OrderByKind| !matches!(kind, OrderByKind::Expressions(keys) if keys.iter().all(|key| matches!(key.expr, Expr::Value(_))));
-        let hidden = match query.body.as_ref() {
-            _ if !query.order_by.as_ref().is_some_and(|order| has_names(&order.kind)) => Some(vec![]),
-            SetExpr::Select(select) => self.written.names_in(&select.from),
-            _ => None,
-        };
-        self.hidden.push(hidden);
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        self.hidden.push(self.written.names_in(&select.from));
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-        if matches!(factor, TableFactor::Derived { lateral: false, .. }) {
-            self.aside.push(self.hidden.split_off(self.hidden.len().saturating_sub(2)));
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-        if matches!(factor, TableFactor::Derived { lateral: false, .. }) {
-            self.hidden.extend(self.aside.pop().into_iter().flatten());
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_select(&mut self, _: &mut Select) -> ControlFlow<()> {
-        self.hidden.pop();
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
-        self.written.withs.pop();
-        self.hidden.pop();
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Expr::Identifier(ident) = expr
-            && let name = fold(ident)
-            && let Some(meant) = self.merged.get(&name)
-            && self.hidden.iter().all(|columns| columns.as_ref().is_some_and(|columns| !columns.contains(&name)))
-        {
-            let mut meant = meant.clone();
-            // Errors point where it was written.
-            if let Expr::CompoundIdentifier(parts) = &mut meant {
-                parts.iter_mut().for_each(|part| part.span = ident.span);
-            }
-            *expr = meant;
         }
         ControlFlow::Continue(())
     }

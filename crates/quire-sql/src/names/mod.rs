@@ -1,9 +1,11 @@
 //! What names in a statement mean: relations over the search path, columns, sequences, types.
 
+mod ambiguous_columns;
 pub(crate) mod columns;
 pub(crate) mod dependencies;
 pub(crate) mod extension_functions;
 pub(crate) mod extension_types;
+mod free_names;
 pub(crate) mod function_calls;
 pub(crate) mod function_parameters;
 pub(crate) mod function_relations;
@@ -12,6 +14,7 @@ mod grouped_keys;
 pub(crate) mod inherited;
 pub(crate) mod inlined_calls;
 pub(crate) mod join_using;
+mod lateral_names;
 pub(crate) mod materialized_views;
 pub(crate) mod merge_clauses;
 mod misplaced_aggregates;
@@ -29,6 +32,7 @@ mod row_types;
 mod rows_in_changes;
 pub(crate) mod sequence_defaults;
 mod shadowed_columns;
+mod shadowed_outer_columns;
 mod short_aliases;
 mod unnested_rows;
 pub(crate) mod updatable_views;

@@ -19,11 +19,12 @@ use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
-use crate::names::shadowed_columns;
 use crate::names::{
-    extension_functions, function_calls, function_relations, join_using, merge_clauses, misplaced_aggregates, outer_aggregates,
-    populated_records, reg_casts, row_expansion, rows_in_changes, short_aliases, unnested_rows, user_types, whole_rows,
+    ambiguous_columns, extension_functions, function_calls, function_relations, join_using, lateral_names, merge_clauses,
+    misplaced_aggregates, outer_aggregates, populated_records, reg_casts, row_expansion, rows_in_changes, short_aliases, unnested_rows,
+    user_types, whole_rows,
 };
+use crate::names::{shadowed_columns, shadowed_outer_columns};
 use crate::syntax::aggregates::is_in_disguise;
 use crate::syntax::column_names::column_name;
 use crate::syntax::depth_limit::{TARGETS_MAX, too_many_targets};
@@ -65,14 +66,27 @@ pub(crate) fn resolve(
         return Err(*error);
     }
     cancel::check()?;
+    if names.has_select {
+        ambiguous_columns::check(&mut statement, &names.resolver())?;
+    }
     if names.spreads_row {
         row_expansion::write_out(&mut statement, &names.resolver());
     }
     if names.has_select {
-        for write_out in [short_aliases::complete, join_using::write_out, shadowed_columns::write_out, grouped_keys::write_out] {
+        let passes = [
+            short_aliases::complete,
+            join_using::write_out,
+            lateral_names::write_out,
+            shadowed_columns::write_out,
+            shadowed_outer_columns::write_out,
+            grouped_keys::write_out,
+        ];
+        for write_out in passes {
             write_out(&mut statement, &names.resolver());
             cancel::check()?;
         }
+    } else if matches!(statement, Statement::Update(_) | Statement::Delete(_)) {
+        join_using::write_out(&mut statement, &names.resolver());
     }
     if names.has_inner_aggregate {
         outer_aggregates::write_out(&mut statement, &names.resolver());
@@ -433,6 +447,7 @@ impl VisitorMut for Names<'_> {
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Self::Break> {
         self.spreads_row |= unnested_rows::array_of(factor).is_some();
+        join_using::as_subquery(factor);
         flow(self.factor(factor))
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Which parts there are depends on the row's type. Where `row_types` does not find it, the row is left as it is.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
@@ -147,16 +148,24 @@ impl SpreadRows<'_> {
             Expr::Function(call) if gives_members(&fold(call.name.0.last()?.as_ident()?)) => vec!["key".into(), "value".into()],
             _ => match ty {
                 Some(ty) => self.types().parts_of(ty)?,
-                None => self.columns_of_relation(select, &row)?,
+                None => {
+                    // As a part of the row, only the first of its name can be asked for.
+                    let mut seen = HashSet::new();
+                    let item = |(name, expr): (String, Expr)| match seen.insert(name.clone()) {
+                        true => column(name),
+                        false => SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', name) },
+                    };
+                    return Some(self.columns_of_relation(select, &row)?.into_iter().map(item).collect());
+                }
             },
         };
         Some(names.into_iter().map(column).collect())
     }
 
     /// `(t).*`
-    fn columns_of_relation(&mut self, select: &Select, row: &Expr) -> Option<Vec<String>> {
+    fn columns_of_relation(&mut self, select: &Select, row: &Expr) -> Option<Vec<(String, Expr)>> {
         let Expr::Identifier(name) = unnested(row) else { return None };
         let factor = factors(&select.from).into_iter().find(|factor| name_of(factor).as_ref() == Some(&fold(name)))?;
-        Some(self.written.columns_of(factor)?.into_iter().map(|(name, _)| name).collect())
+        self.written.columns_of(factor)
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn write_out(statement: &mut Statement, resolver: &Resolver<'_>) {
 }
 
 /// The names of results that are no column of that name.
-fn aliases(select: &Select) -> Vec<String> {
+pub(super) fn aliases(select: &Select) -> Vec<String> {
     let alias = |item: &SelectItem| match item {
         SelectItem::ExprWithAlias { expr, alias } => Some(fold(alias)).filter(|alias| parts(expr).last() != Some(alias)),
         _ => None,

@@ -191,11 +191,17 @@ pub(crate) fn derived_names(body: &SetExpr) -> Option<Vec<String>> {
     }
 }
 
-/// Columns that a list of aliases does not reach keep their names.
+/// Columns that a list of aliases does not reach keep their names; those that have the name of one before them are marked.
 pub(crate) fn complete_aliases(alias: &mut TableAlias, query: &Query) {
-    let Some(names) = derived_names(&query.body).filter(|_| !alias.columns.is_empty()) else { return };
-    let missing = names.into_iter().skip(alias.columns.len()).map(|name| Ident::with_quote('"', name));
+    if alias.columns.is_empty() {
+        return;
+    }
+    let missing = derived_names(&query.body).into_iter().flatten().skip(alias.columns.len()).map(|name| Ident::with_quote('"', name));
     alias.columns.extend(missing.map(|name| TableAliasColumnDef { name, data_type: None }));
+    let mut seen = HashSet::new();
+    for (i, column) in alias.columns.iter_mut().enumerate().filter(|(_, column)| !seen.insert(fold(&column.name))) {
+        column.name = marked(&fold(&column.name), i);
+    }
 }
 
 /// Names the columns of a query that others refer to by them: in FROM, or in WITH.

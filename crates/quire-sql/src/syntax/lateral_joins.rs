@@ -54,7 +54,7 @@ fn reads(join: &Join, before: &[TableWithJoins]) -> bool {
     is_lateral(&join.relation) && outer_columns::names_any(&join.relation, before)
 }
 
-fn has_bare_name(within: &impl Visit) -> bool {
+pub(crate) fn has_bare_name(within: &impl Visit) -> bool {
     let found = |expr: &Expr| if matches!(expr, Expr::Identifier(_)) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     visit_expressions(within, found).is_break()
 }

@@ -184,7 +184,7 @@ impl VisitorMut for Naming<'_> {
 }
 
 /// The keys that an item of GROUP BY has.
-fn keys_in(item: &Expr) -> Vec<&Expr> {
+pub(crate) fn keys_in(item: &Expr) -> Vec<&Expr> {
     match item {
         Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) => sets.iter().flatten().collect(),
         key => vec![key],
