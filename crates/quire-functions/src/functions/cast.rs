@@ -158,7 +158,9 @@ impl ScalarUDFImpl for PgCast {
             return Ok(ExprSimplifyResult::Original(args));
         };
         let target = resolved(target_of(Some(name))?, &Field::new("", from.clone(), true), None);
-        if is_plain(&from, target) {
+        // The planner fails at once at a cast of its own that a constant does not survive.
+        let fails = || matches!(&args[0], Expr::Literal(value, _) if value.cast_to(&target.arrow()).is_err());
+        if is_plain(&from, target) && !fails() {
             let value = args.into_iter().next().ok_or_else(|| DataFusionError::Internal("a cast has an argument".into()))?;
             return Ok(ExprSimplifyResult::Simplified(Expr::Cast(Cast::new(Box::new(value), target.arrow()))));
         }

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::datatypes::{DataType, Float32Type, Float64Type};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Float32Type, Float64Type};
 use quire_types::SqlType;
 
 use super::{ValueError, is_blank, trimmed};
@@ -93,7 +93,13 @@ pub(crate) fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i12
         [b'+', rest @ ..] => (false, rest),
         rest => (false, rest),
     };
-    if unsigned.eq_ignore_ascii_case(b"nan") || unsigned.eq_ignore_ascii_case(b"infinity") || unsigned.eq_ignore_ascii_case(b"inf") {
+    let is_infinite = unsigned.eq_ignore_ascii_case(b"infinity") || unsigned.eq_ignore_ascii_case(b"inf");
+    // The widest also stands for numerics without digits, which have infinities in PostgreSQL.
+    if is_infinite && precision < DECIMAL128_MAX_PRECISION {
+        let detail = format!("A field with precision {precision}, scale {scale} cannot hold an infinite value.");
+        return Err(ValueError { detail: Some(detail), ..ValueError::numeric_overflow(precision, scale) });
+    }
+    if is_infinite || unsigned.eq_ignore_ascii_case(b"nan") {
         return Err(ValueError::new("0A000", format!("numeric value \"{}\" is not supported", shown())));
     }
     let (mantissa, exponent) = match unsigned.iter().position(|b| matches!(b, b'e' | b'E')) {

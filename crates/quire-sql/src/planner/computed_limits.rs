@@ -11,29 +11,31 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
-    ColumnarValue, Distinct, Expr, ExprFunctionExt, ExprSchemable, Limit, LogicalPlan, LogicalPlanBuilder, SortExpr, Volatility, cast,
-    create_udf, lit,
+    ColumnarValue, Distinct, DistinctOn, Expr, ExprFunctionExt, ExprSchemable, Limit, LogicalPlan, LogicalPlanBuilder, ScalarFunctionArgs,
+    ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, cast, lit,
 };
 use quire_functions::functions::{cast_udf, is_exact, sql_error};
-use quire_optimizer::contains_node;
+use quire_optimizer::{contains_node, guarded};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::node_expressions::subquery_of;
+use crate::planner::per_row_subqueries::outer_references;
 
 /// One of the two counts.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Clause {
     word: &'static str,
+    function: &'static str,
     /// The SQLSTATE of a negative count.
     negative: &'static str,
     /// What NULL counts as.
     absent: i64,
 }
 
-const LIMIT: Clause = Clause { word: "LIMIT", negative: "2201W", absent: i64::MAX };
-const OFFSET: Clause = Clause { word: "OFFSET", negative: "2201X", absent: 0 };
+const LIMIT: Clause = Clause { word: "LIMIT", function: "quire_limit", negative: "2201W", absent: i64::MAX };
+const OFFSET: Clause = Clause { word: "OFFSET", function: "quire_offset", negative: "2201X", absent: 0 };
 
 /// The plan with whole constants in all limits that are left.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -85,12 +87,22 @@ fn within_sort(plan: &LogicalPlan, counts: &LogicalPlan) -> Result<Option<Logica
         LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
             within_sort(plan.inputs()[0], counts)?.map(|input| plan.with_new_exprs(plan.expressions(), vec![input])).transpose()
         }
-        // It sorts within itself, by columns that it need not give.
-        LogicalPlan::Distinct(Distinct::On(distinct)) if distinct.sort_expr.is_some() => {
-            Err(sql_error(SqlError::unsupported("DISTINCT ON with a LIMIT or OFFSET that is no constant")))
+        LogicalPlan::Distinct(Distinct::On(distinct)) => {
+            distinct.sort_expr.as_ref().map(|keys| of_first_rows(distinct, keys, counts)).transpose()
         }
         _ => Ok(None),
     }
+}
+
+/// DISTINCT ON sorts within itself, by columns that it need not give.
+fn of_first_rows(distinct: &DistinctOn, keys: &[SortExpr], counts: &LogicalPlan) -> Result<LogicalPlan> {
+    let name = |at: usize| format!("key{at}");
+    let values = keys.iter().enumerate().map(|(at, key)| key.expr.clone().unalias().alias(own(name(at))));
+    let items = distinct.select_expr.iter().cloned().chain(values).collect();
+    let rows = DistinctOn::try_new(distinct.on_expr.clone(), items, distinct.sort_expr.clone(), distinct.input.clone())?;
+    let order: Vec<SortExpr> = keys.iter().enumerate().map(|(at, key)| key.with_expr(column(name(at)))).collect();
+    let rows = selected(&LogicalPlan::Distinct(Distinct::On(rows)), &order, counts)?;
+    LogicalPlanBuilder::from(rows).project(distinct.schema.columns().into_iter().map(Expr::Column))?.build()
 }
 
 /// The rows that the counts ask for, in the order of the keys.
@@ -103,7 +115,10 @@ fn selected(rows: &LogicalPlan, keys: &[SortExpr], counts: &LogicalPlan) -> Resu
     let numbered = LogicalPlanBuilder::from(rows.clone()).project(columns().chain(values))?.window([number.alias(own("number"))])?;
     let place = cast(column("number"), DataType::Int64) - column(OFFSET.word);
     let is_wanted = place.clone().gt(lit(0i64)).and(place.lt_eq(column(LIMIT.word)));
-    numbered.cross_join(counts.clone())?.filter(is_wanted)?.sort([column("number").sort(true, false)])?.project(columns())?.build()
+    let wanted = numbered.cross_join(counts.clone())?.filter(is_wanted)?.build()?;
+    // Conditions from outside are not for the rows that are left out. A subquery that is to become a join has to be seen into.
+    let wanted = if outer_references(&wanted)?.is_empty() { guarded(wanted) } else { wanted };
+    LogicalPlanBuilder::from(wanted).sort([column("number").sort(true, false)])?.project(columns())?.build()
 }
 
 fn own(name: impl std::fmt::Display) -> String {
@@ -131,17 +146,39 @@ impl Clause {
 
     /// A count as a column that is never NULL or negative.
     fn computed(self, count: Option<Expr>) -> Expr {
-        let checked = move |count: Option<i64>| match count.unwrap_or(self.absent) {
-            ..0 => Err(sql_error(SqlError::new(self.negative, format!("{} must not be negative", self.word)))),
+        let checked = ScalarUDF::from(Checked { clause: self, signature: Signature::exact(vec![DataType::Int64], Volatility::Immutable) });
+        count.map_or_else(|| lit(self.absent), |count| checked.call(vec![cast(count, DataType::Int64)])).alias(own(self.word))
+    }
+}
+
+/// The function that does so. All of one clause are equal, so that a subquery that is written twice stays one.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Checked {
+    clause: Clause,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Checked {
+    fn name(&self) -> &str {
+        self.clause.function
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Int64)
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let Clause { word, negative, absent, .. } = self.clause;
+        let checked = |count: Option<i64>| match count.unwrap_or(absent) {
+            ..0 => Err(sql_error(SqlError::new(negative, format!("{word} must not be negative")))),
             count => Ok(count),
         };
-        let run = Arc::new(move |args: &[ColumnarValue]| {
-            let counts = args[0].to_array(1)?;
-            let counts = counts.as_primitive::<Int64Type>().iter().map(checked).collect::<Result<Vec<_>>>()?;
-            Ok(ColumnarValue::Array(Arc::new(Int64Array::from(counts))))
-        });
-        let name = format!("quire_{}", self.word.to_lowercase());
-        let function = create_udf(&name, vec![DataType::Int64], DataType::Int64, Volatility::Immutable, run);
-        count.map_or_else(|| lit(self.absent), |count| function.call(vec![cast(count, DataType::Int64)])).alias(own(self.word))
+        let counts = call.args[0].to_array(call.number_rows)?;
+        let counts = counts.as_primitive::<Int64Type>().iter().map(checked).collect::<Result<Vec<_>>>()?;
+        Ok(ColumnarValue::Array(Arc::new(Int64Array::from(counts))))
     }
 }

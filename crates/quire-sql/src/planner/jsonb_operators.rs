@@ -8,6 +8,14 @@ use quire_types::SqlType;
 
 use crate::planner::operands::{Kind, Planned, Side, is_untyped, no_operator, operand_field, operator_of, parameter, typed};
 
+/// What `?` and its kind ask about a key. No other built-in type has them, so that a literal in quotes is a `jsonb` there.
+pub(super) fn asked(op: &BinaryOperator, left: Side) -> Side {
+    match matches!(op, BinaryOperator::Question | BinaryOperator::QuestionPipe | BinaryOperator::QuestionAnd) && is_untyped(&left) {
+        true => Side { sql: Some(SqlType::Jsonb), ..Side::of(typed(&left, SqlType::Jsonb), SqlType::Jsonb.arrow()) },
+        false => left,
+    }
+}
+
 /// `None` when the operator is not one of `jsonb`.
 pub(super) fn plan(kind: Kind, op: &BinaryOperator, left: &Side, right: &Side) -> Result<Option<Planned>> {
     use BinaryOperator as Op;

@@ -99,7 +99,7 @@ impl ExprPlanner for PgOperators {
         };
         let left = Side { ty: left_field.data_type().clone(), sql: SqlType::of_field(&left_field), expr: left };
         let right = Side { ty: right_field.data_type().clone(), sql: SqlType::of_field(&right_field), expr: right };
-        let (left, right) = resolve_literals(kind, &op, left, right)?;
+        let (left, right) = resolve_literals(kind, &op, jsonb_operators::asked(&op, left), right)?;
         let (left, right) = if kind == Kind::Comparison { (left.with_one_zero(), right.with_one_zero()) } else { (left, right) };
         if let Some(planned) = geometry_operators::plan(&op, &left, &right, &|name, args| operator_call(name, args))? {
             return Ok(PlannerResult::Planned(planned));

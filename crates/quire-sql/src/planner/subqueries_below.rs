@@ -11,7 +11,7 @@ use datafusion::common::{Column, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, DistinctOn, Window};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
+use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, Subquery};
 use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
@@ -67,7 +67,8 @@ fn has_subquery(expr: &Expr) -> bool {
 
 /// Whether it is a sub-query that the planner takes in no join's condition: any but a value that is the same for all rows.
 fn needs_a_side(expr: &Expr) -> bool {
-    is_subquery(expr) && !matches!(expr, Expr::ScalarSubquery(subquery) if subquery.outer_ref_columns.is_empty())
+    let is_free = |subquery: &Subquery| outer_references(&subquery.subquery).is_ok_and(|read| read.is_empty());
+    is_subquery(expr) && !matches!(expr, Expr::ScalarSubquery(subquery) if is_free(subquery))
 }
 
 /// Whether an aggregate with a FILTER or an ORDER BY has one, or another has EXISTS or IN. Values in the arguments of others are for the planner.

@@ -292,27 +292,16 @@ impl Apply {
             let given = |row: usize| arrays.iter().map(|array| ScalarValue::try_from_array(array, row)).collect::<Result<Vec<_>>>();
             let asked = (0..args.number_rows).map(|row| (wanted.value(row) == WANTED).then(|| given(row)).transpose());
             let asked = asked.collect::<Result<Vec<_>>>()?;
-            if is_same_each_time && !kept.is_one_by_one {
-                self.answer_at_once(&session, &asked, &mut kept).await?;
+            if is_same_each_time {
+                self.find_answers(&session, &asked, &mut kept).await?;
             }
             let mut out = Vec::with_capacity(args.number_rows);
-            for given in asked {
-                let Some(given) = given else {
-                    out.push(ScalarValue::try_from(self.returns.data_type())?);
-                    continue;
-                };
-                let answer = match kept.answers.get(&given) {
-                    Some(answer) => answer.clone(),
-                    None => {
-                        let physical = self.operators(&session, self.outer(&given), &mut kept, is_same_each_time).await?;
-                        let answer = self.answer(&session, &given, &collect(physical, task_context(&session)).await?)?;
-                        if is_same_each_time {
-                            kept.remember(given, answer.clone());
-                        }
-                        answer
-                    }
-                };
-                out.push(answer);
+            for given in &asked {
+                out.push(match given.as_ref().map(|given| (given, kept.answers.get(given))) {
+                    None => ScalarValue::try_from(self.returns.data_type())?,
+                    Some((_, Some(answer))) => answer.clone(),
+                    Some((given, None)) => self.answer(&session, given, &self.run(&session, self.outer(given), &mut kept, false).await?)?,
+                });
             }
             if kept.bytes > ANSWERS_BYTES_MAX {
                 (kept.answers, kept.bytes) = Default::default();
@@ -431,28 +420,43 @@ impl Apply {
         Ok(physical)
     }
 
-    /// Finds the answers that are not known yet, if their runs can be made at once.
-    async fn answer_at_once(&self, session: &SessionState, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
+    /// The rows for these values.
+    async fn run(
+        &self,
+        session: &SessionState,
+        outer: &[ScalarValue],
+        kept: &mut Kept,
+        is_same_each_time: bool,
+    ) -> Result<Vec<RecordBatch>> {
+        collect(self.operators(session, outer, kept, is_same_each_time).await?, task_context(session)).await
+    }
+
+    /// Finds the answers that are not known yet, of a subquery that gives the same for the same values.
+    async fn find_answers(&self, session: &SessionState, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
         // IN may look for several values among the rows of one run.
-        let (mut runs, mut numbers, mut open) = (vec![], HashMap::new(), vec![]);
+        let (mut runs, mut numbers): (Vec<Vec<&Vec<ScalarValue>>>, _) = (vec![], HashMap::new());
         for given in asked.iter().flatten().filter(|given| !kept.answers.contains_key(*given)) {
             let run = *numbers.entry(self.outer(given)).or_insert(runs.len());
-            runs.extend((run == runs.len()).then(|| self.outer(given)));
-            open.push((given, run));
+            runs.extend((run == runs.len()).then(Vec::new));
+            runs[run].push(given);
         }
-        if !many_runs::is_worth_it(&self.plan, runs.len())? {
-            return Ok(());
+        let mut at_once = None;
+        if !kept.is_one_by_one && many_runs::is_worth_it(&self.plan, runs.len())? {
+            let outer = (0..self.columns.len()).map(|at| ScalarValue::iter_to_array(runs.iter().map(|run| self.outer(run[0])[at].clone())));
+            let any_row = matches!(self.kind, Kind::Exists { .. });
+            at_once = Box::pin(many_runs::rows(session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await?;
+            kept.is_one_by_one = at_once.is_none();
         }
-        let outer = (0..self.columns.len()).map(|at| ScalarValue::iter_to_array(runs.iter().map(|values| values[at].clone())));
-        let any_row = matches!(self.kind, Kind::Exists { .. });
-        let Some(rows) = Box::pin(many_runs::rows(session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await? else {
-            kept.is_one_by_one = true;
-            return Ok(());
-        };
-        for (given, run) in open {
-            if !kept.answers.contains_key(given) {
-                // A part would hold the texts of all runs, and count as that much.
-                kept.remember(given.clone(), self.answer(session, given, std::slice::from_ref(&rows[run]))?.compacted());
+        for (number, run) in runs.into_iter().enumerate() {
+            let rows = match &at_once {
+                Some(rows) => vec![rows[number].clone()],
+                None => self.run(session, self.outer(run[0]), kept, true).await?,
+            };
+            for given in run {
+                if !kept.answers.contains_key(given) {
+                    // A part would hold the texts of all runs, and count as that much.
+                    kept.remember(given.clone(), self.answer(session, given, &rows)?.compacted());
+                }
             }
         }
         Ok(())
