@@ -59,7 +59,9 @@ impl Findings {
         }
         let known_cause = (difference.kind, difference.cause.clone());
         let quiet = difference.kind > self.told;
-        if quiet || difference.kind != Kind::WrongRows && self.found.contains_key(&known_cause) {
+        // These answers do not tell one cause from another.
+        let is_each_told = matches!(difference.kind, Kind::WrongRows | Kind::Late);
+        if quiet || !is_each_told && self.found.contains_key(&known_cause) {
             *self.found.entry(known_cause).or_default() += 1;
             return Ok(());
         }
@@ -73,7 +75,11 @@ impl Findings {
         if is_known(&small.sql()) {
             return Ok(());
         }
-        let cause = if difference.kind == Kind::WrongRows { shape(&small.sql()) } else { difference.cause };
+        let cause = match difference.kind {
+            Kind::WrongRows => shape(&small.sql()),
+            Kind::Late => seed.to_string(),
+            _ => difference.cause,
+        };
         let count = self.found.entry((difference.kind, cause)).or_default();
         *count += 1;
         if *count == 1 {

@@ -291,7 +291,13 @@ pub(crate) fn aggregates(ty: Type) -> Forms {
             "round(stddev_samp({int}){tail}, 3)",
             "round(var_pop({numeric}){tail}, 3)",
         ],
-        Type::Float => &["sum({float8}){tail}", "avg({float8}){tail}", "max({float8}){tail}", "stddev_pop({float8}){tail}"],
+        // The last digit of a deviation depends on the order of the rows, and would decide ties where they are sorted by it.
+        Type::Float => &[
+            "sum({float8}){tail}",
+            "avg({float8}){tail}",
+            "max({float8}){tail}",
+            "(round((stddev_pop({float8}){tail}) * 1e6::float8) / 1e6::float8)",
+        ],
         Type::Text => &[
             "min({text}){tail}",
             "max({text}){tail}",

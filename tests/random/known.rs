@@ -20,7 +20,9 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
         difference.kind == Kind::WrongRows && has_grouping_sets(sql) && (sql.contains("ORDER BY") || sql.contains("DISTINCT"))
     }),
     ("the C library's cube root may be off in its last digit", |difference, sql| {
-        difference.kind == Kind::WrongRows && sql.contains("cbrt(") && (sql.contains("::text") || sql.contains("::varchar"))
+        difference.kind == Kind::WrongRows
+            && sql.contains("cbrt(")
+            && ["::text", "::varchar", ") * cbrt("].iter().any(|shows| sql.contains(shows))
     }),
     ("a literal without a type is a text where PostgreSQL asks for one", |difference, _| {
         ["42725", "42804"].iter().any(|code| match difference.kind {
@@ -52,7 +54,6 @@ const GAPS: &[(&str, &[&str])] = &[
     ("an interval has at most 2,562,047 hours beside its days", &["refused: 22008 interval out of range"]),
     ("a timestamp that an interval moves may be before 4713 BC", &["accepted, PostgreSQL refuses: 22008 timestamp out of range"]),
     ("a date as an interval is wrong in its syntax, not in a field", &["another SQLSTATE: 22007 for 22015"]),
-    ("of two columns of a subquery that have one name the first is meant", &["accepted, PostgreSQL refuses: 42702"]),
     ("LATERAL cannot begin a RIGHT or FULL JOIN", &["not supported: 0A000 Physical plan", "OuterReferenceColumn"]),
     ("nor stand before a FULL JOIN", &["not supported: 0A000 Physical plan does not support undecorrelated", "LATERAL", "FULL JOIN"]),
     ("nor before a RIGHT JOIN", &["not supported: 0A000 Physical plan does not support undecorrelated", "LATERAL", "RIGHT JOIN"]),
