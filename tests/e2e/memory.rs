@@ -79,3 +79,27 @@ async fn a_query_that_does_not_fit_at_all_fails_and_the_session_goes_on() -> Res
     ensure!(count == rows, "{count} rows");
     quire.stop().await
 }
+
+/// The rows up to the limit take twice the memory that there is.
+#[tokio::test]
+async fn a_sort_with_a_long_limit_spills() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let client = filled(&quire, 2_500_000).await?;
+    let row = client.query_one("SELECT id, n, m FROM pairs ORDER BY -m OFFSET 2400000 LIMIT 1", &[]).await?;
+    let n: i64 = row.get(1);
+    ensure!(n == 100_000, "{n}");
+    quire.stop().await
+}
+
+/// The product gives a batch for each of 60,000 rows, and the texts of each are in one page.
+#[tokio::test]
+async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
+    let mut quire = start("256MiB").await?;
+    let client = filled(&quire, 250).await?;
+    client.batch_execute("CREATE TABLE words AS SELECT md5(i::text) AS word FROM generate_series(1, 5000) i").await?;
+    let sorted =
+        "SELECT count(word) FROM (SELECT word FROM pairs a, pairs b, (SELECT word FROM words LIMIT 2) w ORDER BY 1 LIMIT 100000) q";
+    let count: i64 = client.query_one(sorted, &[]).await?.get(0);
+    ensure!(count == 100_000, "{count} rows");
+    quire.stop().await
+}

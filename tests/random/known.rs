@@ -7,7 +7,7 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
     ("unique keys are checked at the end of a statement", |difference, sql| {
         difference.kind == Kind::Accepted
             && difference.cause.starts_with("23505")
-            && (sql.starts_with("UPDATE") || sql.starts_with("MERGE"))
+            && (sql.starts_with("UPDATE") || sql.starts_with("MERGE") || sql.contains(" DO UPDATE "))
     }),
     ("arrays of different kinds of numbers are compared", |difference, _| {
         difference.kind == Kind::Accepted && difference.cause.starts_with("42883 operator does not exist: integer @> smallint")

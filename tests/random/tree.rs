@@ -135,7 +135,7 @@ pub(crate) enum Body {
 }
 
 /// A limit that no query reaches: it keeps a subquery's sort in the plan, and no row out of it.
-pub(crate) const ALL_ROWS: u64 = 10_000_000;
+pub(crate) const ALL_ROWS: u64 = i64::MAX as u64;
 
 /// What is left out of `keys` is added behind them, so the order is total up to equal rows; but see [`Query::leaves_ties`].
 #[derive(Clone, Debug, PartialEq)]

@@ -7,6 +7,7 @@
 use anyhow::Result;
 
 use crate::case::{Case, Judgement};
+use crate::sending::Sent;
 use crate::servers::{Outcome, Servers};
 use crate::statements::Statement;
 use crate::tree::{Body, Expr, From, Query, Select, Type, Visitor};
@@ -16,7 +17,8 @@ const GUARDS: [&str; 4] = ["CASE", "coalesce(", "{bool} AND ", "{bool} OR "];
 
 /// Whether each server's error, or our lack of time, is the other's too, of a part.
 pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgement) -> Result<bool> {
-    let Statement::Query(query) = &case.statements[found.statement] else { return Ok(false) };
+    let statement = &case.statements[found.statement];
+    let Statement::Query(query) = statement else { return Ok(is_of_constant(servers, case.way.of(statement), found).await) };
     let (theirs, ours) = (failure(&found.theirs), failure(&found.ours));
     let is_of_values = |outcome: &Outcome| matches!(outcome, Outcome::Answer(_)) || failure(outcome).is_some();
     if theirs == ours || !is_of_values(&found.theirs) || !is_of_values(&found.ours) {
@@ -35,6 +37,14 @@ pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgeme
         }
     }
     Ok(false)
+}
+
+/// Whether PostgreSQL has failed while it planned a change that has no rows.
+async fn is_of_constant(servers: &mut Servers, sent: Sent, found: &Judgement) -> bool {
+    let has_no_rows = matches!(&found.ours, Outcome::Answer(answer) if answer.tag.ends_with(" 0"));
+    let planned = Sent { sql: format!("EXPLAIN {}", sent.sql), ..sent };
+    // In the session whose transaction has not failed.
+    has_no_rows && failure(&found.theirs).is_some() && failure(&servers.otherwise(&planned).await) == failure(&found.theirs)
 }
 
 /// The code of an error that comes from values, or of a time-out.

@@ -7,13 +7,28 @@ use super::graph::{Graph, bits, is_subset};
 /// a few milliseconds.
 const EXHAUSTIVE_MAX: u32 = 10;
 
-/// The best order: of each connected part by itself, then the parts' products, smallest first.
+/// The best order: of each connected part by itself, then the products of parts that a condition ties together, then the products of these.
 pub(super) fn best(graph: &Graph) -> Tree {
-    let mut parts: Vec<(Mask, Tree)> = components(graph).into_iter().map(|part| connected(graph, part)).collect();
+    let cluster = &graph.cluster;
+    let ties = (cluster.predicates.iter().map(|predicate| predicate.needs))
+        .chain(cluster.pairs.iter().map(|pair| pair.left_needs | pair.right_needs))
+        .chain(cluster.semis.iter().map(|semi| semi.needs));
+    let mut groups: Vec<Vec<(Mask, Tree)>> = components(graph).into_iter().map(|part| vec![connected(graph, part)]).collect();
+    for tie in ties {
+        let tied: Vec<_> = groups.extract_if(.., |group| group.iter().any(|(set, _)| set & tie != 0)).flatten().collect();
+        groups.push(tied);
+    }
+    let parts = groups.into_iter().filter_map(|group| product(graph, group)).collect();
+    product(graph, parts).map_or_else(|| cluster.original.clone(), |(_, tree)| tree)
+}
+
+/// Of parts that no key connects: the smallest first, then always the one that leaves the fewest rows.
+fn product(graph: &Graph, mut parts: Vec<(Mask, Tree)>) -> Option<(Mask, Tree)> {
     parts.sort_by(|(a, _), (b, _)| graph.rows(*a, true).total_cmp(&graph.rows(*b, true)).then(a.cmp(b)));
-    let mut parts = parts.into_iter();
-    let Some((mut set, mut tree)) = parts.next() else { return graph.cluster.original.clone() };
-    for (other, part) in parts {
+    let (mut set, mut tree) = (!parts.is_empty()).then(|| parts.remove(0))?;
+    while let Some((next, _)) = parts.iter().map(|(other, _)| graph.rows(set | other, true)).enumerate().min_by(|a, b| a.1.total_cmp(&b.1))
+    {
+        let (other, part) = parts.remove(next);
         set |= other;
         tree = Tree::Join(Box::new(tree), Box::new(part));
         for (semi, of) in graph.cluster.semis.iter().enumerate() {
@@ -23,7 +38,7 @@ pub(super) fn best(graph: &Graph) -> Tree {
             }
         }
     }
-    tree
+    Some((set, tree))
 }
 
 /// Leaves that keys connect, each set with the semi joins that read nothing else.

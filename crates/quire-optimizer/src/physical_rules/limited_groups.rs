@@ -21,6 +21,9 @@ use quire_walk::Walk;
 
 use super::is_less_known;
 
+/// The operator allocates for ten times its limit before a row comes, counts none of it, and cannot spill.
+const GROUPS_MAX: usize = 10_000;
+
 /// The rule. It must run when sorts are where they stay.
 #[derive(Debug)]
 pub(super) struct LimitedGroups;
@@ -42,7 +45,7 @@ impl PhysicalOptimizerRule for LimitedGroups {
 /// A sort by one column with a limit, over groups with that limit; `None` for another node.
 fn limited(node: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(sort) = node.downcast_ref::<SortExec>() else { return Ok(None) };
-    let (Some(limit), [by]) = (sort.fetch(), &sort.expr()[..]) else { return Ok(None) };
+    let (Some(limit), [by]) = (sort.fetch().filter(|limit| *limit <= GROUPS_MAX), &sort.expr()[..]) else { return Ok(None) };
     let Some(column) = by.expr.downcast_ref::<Column>() else { return Ok(None) };
     let Some(input) = with_limit(sort.input(), column.index(), by.options, limit)? else { return Ok(None) };
     replace_children_if_necessary(node.clone(), vec![input]).map(Some)

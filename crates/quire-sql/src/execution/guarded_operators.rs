@@ -4,6 +4,8 @@
 //! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
 
 pub(super) mod condition;
+mod few_rows;
+mod long_limits;
 mod once;
 mod row_by_row;
 pub(crate) mod union_order;
@@ -126,9 +128,10 @@ impl PhysicalOptimizerRule for Attend {
     }
 }
 
-/// What runs for an operator that would give other rows than PostgreSQL's, or do more, by working on batches in several partitions.
+/// What runs for an operator that would give other rows than PostgreSQL's, or do more, by working on batches in several partitions; or that
+/// could not spill.
 fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    Ok(row_by_row::of(operator)?.or(until_enough::of(operator)?).or(union_order::of(operator)))
+    Ok(row_by_row::of(operator)?.or(until_enough::of(operator)?).or(union_order::of(operator)).or(long_limits::of(operator)))
 }
 
 /// The bytes of a column's own values: of buffers that it shares with others, its part.
@@ -230,7 +233,10 @@ impl ExecutionPlan for AttendedExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let Some((keeps, accounts)) = &self.keeps else { return self.runs.execute(partition, context).map(with_pauses) };
+        let Some((keeps, accounts)) = &self.keeps else {
+            let rows = with_pauses(self.runs.execute(partition, context)?);
+            return Ok(if self.operator.is::<CrossJoinExec>() { few_rows::together(rows) } else { rows });
+        };
         let found = self.schema().fields().len().saturating_sub(self.children().iter().map(|input| input.schema().fields().len()).sum());
         let reserved = MemoryConsumer::new(format!("{}[{partition}]", self.name())).register(context.memory_pool());
         let account = Arc::new(Account::new(*keeps, found, reserved));

@@ -1,21 +1,23 @@
 //! `SELECT id FROM (SELECT * FROM a, b) q`: a subquery or a WITH query may have two columns of one name, and then the name means neither. The
-//! planner would take the first.
+//! planner would take the first. So it would in `FROM a, b WHERE a.id = 1 AND b.id = 2 AND id = 3`: it takes all columns that a condition names
+//! for merged ones.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, JoinConstraint, ObjectName, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, Statement, TableAlias, TableFactor,
-    UpdateTableFromKind, VisitorMut,
+    Delete, Expr, JoinConstraint, ObjectName, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, Statement, TableAlias, TableFactor,
+    TableWithJoins, Update, VisitorMut,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
-use quire_walk::VisitMut;
+use quire_walk::{VisitMut, visit_expressions};
 
 use crate::SqlError;
 use crate::names::free_names::{self, is_among, may_be_lateral};
 use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;
 use crate::names::row_types::factors;
+use crate::names::rows_in_changes::changed_tables;
 use crate::names::whole_rows::name_of;
 use crate::syntax::ast::constraint_mut;
 use crate::syntax::column_names::{item_name, leading_select};
@@ -31,7 +33,7 @@ pub(super) fn check(statement: &mut Statement, resolver: &Resolver<'_>) -> Resul
     statement.visit(&mut Check(Written::new(resolver))).break_value().map_or(Ok(()), |error| Err(*error))
 }
 
-/// Stops at a relation that may have such columns.
+/// Stops where there may be such a name.
 struct Search;
 
 impl VisitorMut for Search {
@@ -40,6 +42,18 @@ impl VisitorMut for Search {
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let mut withs = query.with.iter_mut().flat_map(|with| &mut with.cte_tables);
         if withs.any(|with| may_have_namesakes(&mut with.query, &with.alias)) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        if written_both_ways(&select.from, select.selection.as_ref()).is_empty() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    }
+
+    fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<()> {
+        if changed_tables(statement).len() > 1 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
@@ -60,14 +74,31 @@ fn may_have_namesakes(query: &mut Query, alias: &TableAlias) -> bool {
     }
 }
 
+/// Names that the WHERE of several relations has both by themselves and with a relation's.
+fn written_both_ways(from: &[TableWithJoins], condition: Option<&Expr>) -> Vec<String> {
+    let (mut bare, mut qualified) = (HashSet::new(), HashSet::new());
+    if let Some(condition) = condition.filter(|_| factors(from).len() > 1) {
+        let _: ControlFlow<()> = visit_expressions(condition, |expr| {
+            match expr {
+                Expr::Identifier(name) => bare.extend([fold(name)]),
+                Expr::CompoundIdentifier(parts) => qualified.extend(parts.last().map(fold)),
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    bare.intersection(&qualified).cloned().collect()
+}
+
 fn repeated(names: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = HashSet::new();
     names.filter(|name| !seen.insert(name.clone())).collect()
 }
 
-/// A relation, and a name that several of its columns have.
+/// A name that several columns have.
 struct Namesake {
-    relation: String,
+    /// `None` if they are of different ones.
+    relation: Option<String>,
     column: String,
 }
 
@@ -85,9 +116,20 @@ impl Check<'_> {
         for factor in relations {
             let (Some(relation), Some(columns)) = (name_of(factor), self.0.columns_of(factor)) else { continue };
             let columns = repeated(columns.into_iter().map(|(name, _)| name));
-            found.extend(columns.into_iter().map(|column| Namesake { relation: relation.clone(), column }));
+            found.extend(columns.into_iter().map(|column| Namesake { relation: Some(relation.clone()), column }));
         }
         found
+    }
+
+    /// Checks a WHERE for names that several relations share.
+    fn condition(&mut self, from: &[TableWithJoins], condition: &mut Option<Expr>) -> Checked {
+        let names = written_both_ways(from, condition.as_ref());
+        if names.is_empty() {
+            return ControlFlow::Continue(());
+        }
+        let columns = self.0.columns_in(from).into_iter().flatten().map(|(name, _)| name);
+        let shared = repeated(columns.filter(|name| names.contains(name))).into_iter();
+        self.part(condition, &shared.map(|column| Namesake { relation: None, column }).collect::<Vec<_>>(), true)
     }
 
     /// Checks what a relation reads of those before it, and adds its own.
@@ -108,7 +150,8 @@ impl Check<'_> {
                 Expr::CompoundIdentifier(parts) => (Some(&parts[0]), &parts[1]),
                 _ => return,
             };
-            let is_meant = |one: &Namesake| one.column == fold(column) && relation.is_none_or(|relation| one.relation == fold(relation));
+            let is_meant =
+                |one: &Namesake| one.column == fold(column) && relation.is_none_or(|relation| one.relation == Some(fold(relation)));
             // What was written out for `*` has no place, and means the first.
             if found.is_none() && column.span != Span::empty() && namesakes.iter().any(is_meant) {
                 let error = SqlError::new("42702", format!("column reference \"{}\" is ambiguous", fold(column)));
@@ -140,6 +183,7 @@ impl VisitorMut for Check<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> Checked {
+        self.condition(&select.from, &mut select.selection)?;
         let namesakes = self.namesakes(factors(&select.from));
         if namesakes.is_empty() {
             return ControlFlow::Continue(());
@@ -169,15 +213,11 @@ impl VisitorMut for Check<'_> {
     }
 
     fn pre_visit_statement(&mut self, statement: &mut Statement) -> Checked {
-        let namesakes = self.namesakes(match &*statement {
-            Statement::Merge(merge) => vec![&merge.source],
-            Statement::Update(update) => match &update.from {
-                Some(UpdateTableFromKind::AfterSet(from) | UpdateTableFromKind::BeforeSet(from)) => factors(from),
-                None => vec![],
-            },
-            Statement::Delete(delete) => factors(delete.using.as_deref().unwrap_or_default()),
-            _ => vec![],
-        });
+        let tables: Vec<TableWithJoins> = changed_tables(statement).into_iter().cloned().collect();
+        if let Statement::Update(Update { selection, .. }) | Statement::Delete(Delete { selection, .. }) = statement {
+            self.condition(&tables, selection)?;
+        }
+        let namesakes = self.namesakes(if let Statement::Merge(merge) = &*statement { vec![&merge.source] } else { factors(&tables) });
         if namesakes.is_empty() { ControlFlow::Continue(()) } else { self.part(statement, &namesakes, false) }
     }
 }

@@ -66,7 +66,8 @@ pub(crate) fn resolve(
         return Err(*error);
     }
     cancel::check()?;
-    if names.has_select {
+    let is_joined_change = rows_in_changes::changed_tables(&statement).len() > 1;
+    if names.has_select || is_joined_change {
         ambiguous_columns::check(&mut statement, &names.resolver())?;
     }
     if names.spreads_row {
@@ -85,7 +86,7 @@ pub(crate) fn resolve(
             write_out(&mut statement, &names.resolver());
             cancel::check()?;
         }
-    } else if matches!(statement, Statement::Update(_) | Statement::Delete(_)) {
+    } else if is_joined_change {
         join_using::write_out(&mut statement, &names.resolver());
     }
     if names.has_inner_aggregate {

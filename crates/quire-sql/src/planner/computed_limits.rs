@@ -1,6 +1,6 @@
 //! LIMIT and OFFSET that are no whole constants: `LIMIT (SELECT n FROM settings)`, `OFFSET floor(random() * 10)`.
 //!
-//! DataFusion takes what it can compute while it plans, if that is an integer. Other numbers are rounded here. Counts that are known only when
+//! DataFusion takes what it can compute while it plans, if that is an integer. Other numbers are rounded here, and huge ones lessened. Counts that are known only when
 //! the statement runs are computed once, as a row of their own, and the rows are numbered and compared with it.
 
 use std::sync::Arc;
@@ -8,11 +8,12 @@ use std::sync::Arc;
 use arrow::array::{AsArray, Int64Array};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, DFSchema, Result};
+use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::functions_window::expr_fn::row_number;
+use datafusion::logical_expr::utils::{find_aggregate_exprs, find_window_exprs};
 use datafusion::logical_expr::{
     ColumnarValue, Distinct, DistinctOn, Expr, ExprFunctionExt, ExprSchemable, Limit, LogicalPlan, LogicalPlanBuilder, ScalarFunctionArgs,
-    ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, cast, lit,
+    ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, cast, lit, when,
 };
 use quire_functions::functions::{cast_udf, is_exact, sql_error};
 use quire_optimizer::{contains_node, guarded};
@@ -37,6 +38,9 @@ struct Clause {
 const LIMIT: Clause = Clause { word: "LIMIT", function: "quire_limit", negative: "2201W", absent: i64::MAX };
 const OFFSET: Clause = Clause { word: "OFFSET", function: "quire_offset", negative: "2201X", absent: 0 };
 
+/// No query gives so many rows. DataFusion adds counts up, and takes a sum beyond a `bigint` for negative.
+const COUNT_MAX: i64 = 1 << 53;
+
 /// The plan with whole constants in all limits that are left.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Limit(limit) if has_expression(limit))))? {
@@ -55,6 +59,7 @@ fn counts(limit: &Limit) -> impl Iterator<Item = &Expr> {
 
 fn has_expression(limit: &Limit) -> bool {
     let is_plain = |count: &Expr| match count {
+        Expr::Literal(ScalarValue::Int64(Some(count)), _) => *count <= COUNT_MAX,
         Expr::Literal(value, _) => value.data_type().is_integer(),
         other => matches!(other, Expr::Placeholder(_)),
     };
@@ -69,13 +74,25 @@ fn planned(limit: Limit) -> Result<LogicalPlan> {
     let whole = |count: Option<Box<Expr>>, clause: Clause| count.map(|count| clause.whole(*count)).transpose();
     let (skip, fetch) = (whole(limit.skip, OFFSET)?, whole(limit.fetch, LIMIT)?);
     if !is_late {
-        return Ok(LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: limit.input }));
+        let (skip, fetch) = (skip.map(bounded).transpose()?, fetch.map(bounded).transpose()?);
+        return Ok(LogicalPlan::Limit(Limit { skip, fetch, input: limit.input }));
     }
     let counts = LogicalPlanBuilder::empty(true).project([OFFSET.computed(skip), LIMIT.computed(fetch)])?.build()?;
     match within_sort(&limit.input, &counts)? {
         Some(plan) => Ok(plan),
         None => selected(&limit.input, &[], &counts),
     }
+}
+
+/// A constant that is at most [`COUNT_MAX`].
+fn bounded(count: Expr) -> Result<Box<Expr>> {
+    Ok(Box::new(match count {
+        Expr::Literal(ScalarValue::Int64(Some(count)), _) => lit(count.min(COUNT_MAX)),
+        Expr::Literal(..) | Expr::Placeholder(_) => count,
+        // It is refused as it stands.
+        _ if !find_aggregate_exprs([&count]).is_empty() || !find_window_exprs([&count]).is_empty() => count,
+        _ => when(count.clone().gt(lit(COUNT_MAX)), lit(COUNT_MAX)).otherwise(cast(count, DataType::Int64))?,
+    }))
 }
 
 /// The plan with only those rows of its sort, if it has one, that the counts ask for.

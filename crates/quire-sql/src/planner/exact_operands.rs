@@ -15,6 +15,7 @@ use crate::planner::window_keys::has_distance;
 
 /// Digits that 128 bits hold whatever they are.
 const DIGITS_MAX: i64 = 38;
+const BIGINT_DIGITS: i64 = 19;
 /// Digits of a quotient that are shown at most: sixteen, and the rest of two groups of four.
 const DIGITS_SHOWN: i64 = 16 + 7;
 
@@ -23,7 +24,7 @@ pub(super) fn met(op: &BinaryOperator, left: Side, right: Side) -> Result<(Side,
     match (is_exact(&left.ty), is_exact(&right.ty)) {
         (true, false) => beside(left, right),
         (false, true) => beside(right, left).map(|(right, left)| (left, right)),
-        (false, false) if overflows(op, &left.expr, &right.expr) => {
+        (false, false) if overflows(op, &left.expr, &right.expr) || has_no_room(op, &left, &right) || has_no_room(op, &right, &left) => {
             Ok((Side::of(exact(left.expr)?, DataType::LargeBinary), Side::of(exact(right.expr)?, DataType::LargeBinary)))
         }
         _ => Ok((left, right)),
@@ -38,6 +39,18 @@ fn beside(number: Side, other: Side) -> Result<(Side, Side)> {
         return Ok((number, other));
     }
     Ok((number, Side::of(exact(other.expr)?, DataType::LargeBinary)))
+}
+
+/// Whether a `bigint` is compared with a numeric, or added to one, whose digits after the point leave too few for it: `id > 1 / 3.0`.
+fn has_no_room(op: &BinaryOperator, integer: &Side, numeric: &Side) -> bool {
+    use BinaryOperator as Op;
+    let needed = match &integer.expr {
+        Expr::Literal(value, _) => digits(value).map_or(0, |(digits, _)| digits),
+        _ => BIGINT_DIGITS,
+    };
+    matches!(op, Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq | Op::Plus | Op::Minus)
+        && integer.ty == DataType::Int64
+        && matches!(numeric.ty, DataType::Decimal128(_, scale) if needed + i64::from(scale) > DIGITS_MAX)
 }
 
 /// Whether 128 bits have no room for what an operator makes of two constants, of which one is a numeric.

@@ -68,7 +68,8 @@ fn ranked(sort: &Sort, count: &Expr, skipped: &Expr) -> Result<LogicalPlan> {
     let numbers = [rank().order_by(sort.expr.clone()).build()?, row_number().order_by(sort.expr.clone()).build()?];
     let plan = LogicalPlanBuilder::from(sort.input.as_ref().clone()).window(numbers)?.build()?;
     let number = |at: usize| cast(Expr::Column(plan.schema().columns()[columns.len() + at].clone()), DataType::Int64);
-    let last = skipped.clone() + cast(count.clone(), DataType::Int64);
-    let is_wanted = number(0).lt_eq(last).and(number(1).gt(skipped.clone()));
+    // The sum of the two counts may be no bigint.
+    let place = if *skipped == lit(0i64) { number(0) } else { number(0) - skipped.clone() };
+    let is_wanted = place.lt_eq(cast(count.clone(), DataType::Int64)).and(number(1).gt(skipped.clone()));
     LogicalPlanBuilder::from(plan.clone()).filter(is_wanted)?.project(columns)?.sort(sort.expr.clone())?.build()
 }

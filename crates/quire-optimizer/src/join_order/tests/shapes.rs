@@ -79,6 +79,12 @@ async fn small_selective_tables_come_before_lines() {
 }
 
 #[tokio::test]
+async fn tables_that_a_condition_ties_meet_before_one_that_only_multiplies() {
+    let sql = "select count(*) from region, supplier, customer where s_acctbal + c_acctbal = 7";
+    check(sql, JoinType::Inner, &["supplier", "customer"], &["region"]).await;
+}
+
+#[tokio::test]
 async fn an_in_list_of_keys_filters_the_table_of_the_key() {
     for from in ["customer, orders, lineitem", "customer, lineitem, orders", "lineitem, customer, orders", "lineitem, orders, customer"] {
         let sql = Q18.replace("customer, orders, lineitem", from);

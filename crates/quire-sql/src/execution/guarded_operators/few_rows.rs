@@ -1,0 +1,46 @@
+//! A product gives a batch for each row of one side, which may have a handful of rows. Those above it take their time for each batch, and count
+//! the whole page that its texts are in for each. So such batches are put together.
+
+use std::task::Poll;
+
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use datafusion::common::Result;
+use datafusion::physical_plan::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, stream};
+
+use crate::execution::guarded_operators::bytes_of;
+
+/// A batch of so many rows is worth its while; of fewer, so many are put together.
+const FEW: usize = 256;
+const ROWS_MAX: usize = 4096;
+/// Or so many bytes.
+const BYTES_MAX: usize = 1 << 20;
+
+/// The same rows in the same order. Those that have come never wait for others.
+pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    // What has ended a run of small batches, and comes behind them.
+    let mut behind: Option<Option<Result<RecordBatch>>> = None;
+    let batches = stream::poll_fn(move |context| {
+        if let Some(next) = behind.take() {
+            return Poll::Ready(next);
+        }
+        let (mut small, mut count, mut bytes) = (vec![], 0, 0);
+        while count < ROWS_MAX && bytes < BYTES_MAX && behind.is_none() {
+            match rows.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(batch))) if batch.num_rows() < FEW => {
+                    count += batch.num_rows().max(1);
+                    bytes += batch.columns().iter().map(bytes_of).sum::<usize>();
+                    small.push(batch);
+                }
+                other if small.is_empty() => return other,
+                Poll::Ready(next) => behind = Some(next),
+                Poll::Pending => break,
+            }
+        }
+        Poll::Ready(Some(concat_batches(&rows.schema(), &small).map_err(Into::into)))
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, batches))
+}
