@@ -1,7 +1,9 @@
 //! Queries that want more memory than there is.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, program};
+use quire_tests::{Quire, lines, program};
 use tokio_postgres::Client;
 
 /// Keys lie far apart: of dense ones a join makes an array, which is small.
@@ -91,14 +93,23 @@ async fn a_sort_with_a_long_limit_spills() -> Result<()> {
     quire.stop().await
 }
 
-/// The product gives a batch for each of 60,000 rows, and the texts of each are in one page.
+/// The product gives the seven words as a batch 16,200 times, and they are in a page of 128 KiB.
 #[tokio::test]
 async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
-    let mut quire = start("256MiB").await?;
-    let client = filled(&quire, 250).await?;
-    client.batch_execute("CREATE TABLE words AS SELECT md5(i::text) AS word FROM generate_series(1, 5000) i").await?;
-    let sorted =
-        "SELECT count(word) FROM (SELECT word FROM pairs a, pairs b, (SELECT word FROM words LIMIT 2) w ORDER BY 1 LIMIT 100000) q";
+    let mut quire = Quire::builder().flag("--memory-limit", "256MiB").seal_rows(1).start().await?;
+    let client = filled(&quire, 90).await?;
+    let tables = "CREATE TABLE words AS SELECT chr(96 + i) AS word FROM generate_series(1, 7) i;
+        CREATE TABLE two AS SELECT i FROM generate_series(1, 2) i";
+    client.batch_execute(tables).await?;
+    client.batch_execute("SET quire.explain_operators = on").await?;
+    let sealed = async {
+        while !lines(&client, "EXPLAIN SELECT * FROM words").await?.concat().contains("segments=1") {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(Duration::from_secs(60), sealed).await.context("the words are not sealed")??;
+    let sorted = "SELECT count(word) FROM (SELECT word FROM pairs a, pairs b, two, words ORDER BY 1 LIMIT 100000) q";
     let count: i64 = client.query_one(sorted, &[]).await?.get(0);
     ensure!(count == 100_000, "{count} rows");
     quire.stop().await

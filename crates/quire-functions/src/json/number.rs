@@ -23,8 +23,8 @@ pub(super) fn write(number: &str, out: &mut String) -> Result<(), SqlError> {
     };
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     // An exponent of more digits than fit is one of a number that does not.
-    let exponent: i64 = exponent.parse().unwrap_or(if exponent.starts_with('-') { i64::from(i32::MIN) } else { i64::from(i32::MAX) });
-    let after = fraction.len() as i64 - exponent;
+    let exponent: i32 = exponent.parse().unwrap_or(if exponent.starts_with('-') { i32::MIN } else { i32::MAX });
+    let after = fraction.len() as i64 - i64::from(exponent);
     if after > FRACTION_DIGITS_MAX {
         return Err(overflow());
     }
