@@ -93,13 +93,15 @@ async fn a_sort_with_a_long_limit_spills() -> Result<()> {
     quire.stop().await
 }
 
-/// The product gives the seven words as a batch 16,200 times, and they are in a page of 128 KiB.
+/// The product gives the seven words as a batch 3,840 times, and they are in a page of 128 KiB. Each other table is smaller than the
+/// product before it, so it is the side that is kept.
 #[tokio::test]
 async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "256MiB").seal_rows(1).start().await?;
-    let client = filled(&quire, 90).await?;
+    let client = filled(&quire, 160).await?;
     let tables = "CREATE TABLE words AS SELECT chr(96 + i) AS word FROM generate_series(1, 7) i;
-        CREATE TABLE two AS SELECT i FROM generate_series(1, 2) i";
+        CREATE TABLE two AS SELECT i FROM generate_series(1, 2) i;
+        CREATE TABLE dozen AS SELECT i FROM generate_series(1, 12) i";
     client.batch_execute(tables).await?;
     client.batch_execute("SET quire.explain_operators = on").await?;
     let sealed = async {
@@ -109,8 +111,7 @@ async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
         anyhow::Ok(())
     };
     tokio::time::timeout(Duration::from_secs(60), sealed).await.context("the words are not sealed")??;
-    let sorted = "SELECT count(word) FROM (SELECT word FROM pairs a, pairs b, two, words ORDER BY 1 LIMIT 100000) q";
-    let count: i64 = client.query_one(sorted, &[]).await?.get(0);
-    ensure!(count == 100_000, "{count} rows");
+    let count = client.query("SELECT word FROM pairs, dozen, two, words ORDER BY 1 LIMIT 100000", &[]).await?.len();
+    ensure!(count == 160 * 12 * 2 * 7, "{count} rows");
     quire.stop().await
 }
