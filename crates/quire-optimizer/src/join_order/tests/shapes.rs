@@ -80,7 +80,7 @@ async fn small_selective_tables_come_before_lines() {
 
 #[tokio::test]
 async fn tables_that_a_condition_ties_meet_before_one_that_only_multiplies() {
-    let sql = "select count(*) from region, supplier, customer where s_acctbal + c_acctbal = 7";
+    let sql = "select count(*) from region, supplier, customer where s_suppkey + c_custkey = 7";
     check(sql, JoinType::Inner, &["supplier", "customer"], &["region"]).await;
 }
 
