@@ -134,9 +134,19 @@ struct With {
     is_listed: bool,
 }
 
-/// Whether the text of a relation tells its columns.
+/// Whether the text of a relation tells its columns, or will when its `*` has been written out here.
 fn is_listed(query: &Query, alias: &TableAlias) -> bool {
-    !alias.columns.is_empty() || derived_names(&query.body).is_some()
+    fn is_written_out(body: &SetExpr) -> bool {
+        match body {
+            SetExpr::Select(select) => {
+                select.from.iter().any(merges) && !select.projection.iter().any(|item| matches!(item, SelectItem::QualifiedWildcard(..)))
+            }
+            SetExpr::Query(query) => is_written_out(&query.body),
+            SetExpr::SetOperation { left, .. } => is_written_out(left),
+            _ => false,
+        }
+    }
+    !alias.columns.is_empty() || derived_names(&query.body).is_some() || is_written_out(&query.body)
 }
 
 pub(super) struct Written<'a> {
