@@ -296,7 +296,9 @@ fn is_empty_select(tokens: &[TokenWithSpan], at_select: usize) -> bool {
         |at: Option<usize>| matches!(keyword(at.and_then(|at| tokens.get(at))), Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT);
     let before = at_select.checked_sub(1);
     let begins = before.is_none_or(|before| tokens[before].token == Token::LParen) || joins(before);
-    begins && (tokens.get(at_select + 1).is_none_or(|next| next.token == Token::RParen) || joins(Some(at_select + 1)))
+    let next = tokens.get(at_select + 1);
+    let is_clause = matches!(keyword(next), Keyword::WHERE | Keyword::HAVING | Keyword::LIMIT | Keyword::OFFSET);
+    begins && (next.is_none_or(|next| next.token == Token::RParen) || is_clause || joins(Some(at_select + 1)))
 }
 
 /// Whether a word is a type that the parser does not know, and no name of anything else.
