@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, new_null_array};
 use arrow::compute::{CastOptions, cast, cast_with_options};
-use arrow::datatypes::{DataType, Field, Float64Type};
+use arrow::datatypes::{DataType, Decimal128Type, Field, Float64Type};
 use quire_types::{ColumnDef, SqlType};
 
 use super::arrays::with_items;
 use super::cast::{to_float4, to_oid};
+use super::numeric::nearest_floats;
 use super::{ColumnBuilder, Home, ValueError, Way, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan};
 
 /// Brings an array to a column's type as Postgres' assignment casts do; text is read by the type's input function, at `home`.
@@ -149,6 +150,9 @@ fn items(array: &ArrayRef, from: &Field, to: &ColumnDef, item: SqlType, table: &
 }
 
 pub(super) fn strict(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, arrow::error::ArrowError> {
+    if let (Some(numbers), DataType::Float64) = (array.as_primitive_opt::<Decimal128Type>(), to) {
+        return Ok(Arc::new(nearest_floats(numbers)?));
+    }
     cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })
 }
 

@@ -1,10 +1,12 @@
 //! Numbers from and to text.
 
+use std::num::ParseFloatError;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array};
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Float32Type, Float64Type};
+use arrow::error::ArrowError;
 use quire_types::SqlType;
 
 use super::{ValueError, is_blank, trimmed};
@@ -81,6 +83,18 @@ pub(crate) fn with_one_nan(array: ArrayRef) -> ArrayRef {
         _ => array,
     }
 }
+
+/// For each numeric the float that is nearest to it. Arrow would round its digits to a float first, and their quotient by a power of ten again.
+pub(super) fn nearest_floats(numbers: &Decimal128Array) -> Result<Float64Array, ArrowError> {
+    let scale = i32::from(numbers.scale());
+    numbers.try_unary(|digits| match digits.unsigned_abs() >> f64::MANTISSA_DIGITS == 0 && (0..=EXACT_POWER_MAX).contains(&scale) {
+        true => Ok(digits as f64 / 10f64.powi(scale)),
+        false => format!("{digits}e{}", -scale).parse().map_err(|error: ParseFloatError| ArrowError::CastError(error.to_string())),
+    })
+}
+
+/// The largest power of ten that a float holds as it is.
+const EXACT_POWER_MAX: i32 = 22;
 
 /// A number rounded half away from zero to `scale` digits, unscaled. Exponents allowed, NaN and infinities not.
 pub(crate) fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, ValueError> {

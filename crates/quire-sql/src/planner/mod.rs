@@ -24,6 +24,7 @@ pub(crate) mod equal_floats;
 mod exact_operands;
 pub(crate) mod exists_as_value;
 mod fenced_subqueries;
+mod float_casts;
 mod found_by_runs;
 pub(crate) mod function_bodies;
 pub(crate) mod function_service;

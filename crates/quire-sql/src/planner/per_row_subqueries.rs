@@ -34,8 +34,9 @@ use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewritten, subquery_of, with_plan};
 use crate::planner::subquery_call::{CALL, Kind, call};
 use crate::planner::{
-    chosen_subqueries, compared_constants, constant_types, infinite_parts, interval_keys, joins_by_row, nested_calls, not_decorrelated,
-    refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values, window_distances, window_keys,
+    chosen_subqueries, compared_constants, constant_types, float_casts, infinite_parts, interval_keys, joins_by_row, nested_calls,
+    not_decorrelated, refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
+    window_distances, window_keys,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -68,7 +69,7 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
             .and_then(window_keys::by_peers)
             .and_then(window_distances::apply)?;
         let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
-        let plan = compared_constants::apply(plan)?;
+        let plan = compared_constants::apply(float_casts::apply(plan)?)?;
         infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)
     };
     // The planner refuses some of these before it looks for joins.

@@ -12,11 +12,12 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::sql::sqlparser::ast::{Expr, ExprWithAlias};
 use quire_optimizer::{simplified, value_in_turn};
 use quire_types::TableDef;
+use quire_walk::Walk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::planner::{
-    constant_types, dates_and_times, enum_order, equal_floats, infinite_parts, interval_keys, time_zone_casts, type_coercion,
+    constant_types, dates_and_times, enum_order, equal_floats, float_casts, infinite_parts, interval_keys, time_zone_casts, type_coercion,
     untyped_literals,
 };
 use crate::syntax::normalize::rewrite;
@@ -35,6 +36,7 @@ pub(crate) fn resolved(state: &SessionState, expr: Expr, schema: &DFSchema) -> R
         .and_then(|expr| type_coercion::apply_to(expr, schema))
         .and_then(|expr| interval_keys::apply_to(expr, schema))
         .and_then(|expr| time_zone_casts::coerced(expr, schema, state.config_options()))
+        .and_then(|expr| Ok(expr.transform_up(|expr| Ok(float_casts::nearest(expr, schema)))?.data))
         .and_then(infinite_parts::apply_to)
         .and_then(|expr| equal_floats::apply_to(expr, schema))
         .and_then(|expr| dates_and_times::apply_to(expr, schema))

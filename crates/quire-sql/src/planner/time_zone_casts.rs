@@ -57,7 +57,7 @@ pub(crate) fn coerced(expr: Expr, schema: &DFSchema, config: &Arc<ConfigOptions>
 }
 
 /// What the expressions of a node over these inputs can read.
-fn columns_of(inputs: &[Arc<DFSchema>]) -> Result<DFSchema> {
+pub(super) fn columns_of(inputs: &[Arc<DFSchema>]) -> Result<DFSchema> {
     match inputs {
         [] => Ok(DFSchema::empty()),
         [one] => Ok(one.as_ref().clone()),
