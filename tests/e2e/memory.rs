@@ -82,7 +82,7 @@ async fn a_query_that_does_not_fit_at_all_fails_and_the_session_goes_on() -> Res
     quire.stop().await
 }
 
-/// The rows up to the limit take twice the memory that there is.
+/// The rows up to the limit, with their keys, do not fit into memory.
 #[tokio::test]
 async fn a_sort_with_a_long_limit_spills() -> Result<()> {
     let mut quire = start("64MiB").await?;

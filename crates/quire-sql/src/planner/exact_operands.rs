@@ -1,6 +1,7 @@
 //! Numerics with all their digits beside other numbers: where one meets them, the others become such numerics, too; beside a float it is a float.
 //!
-//! Constants whose result has no room in 128 bits are calculated as such numerics as well: `1e30 * 1e30`.
+//! Constants whose result has no room in 128 bits are calculated as such numerics as well: `1e30 * 1e30`. So is a `bigint` beside
+//! twenty digits after the point.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, ScalarValue};

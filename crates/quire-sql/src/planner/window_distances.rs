@@ -15,10 +15,10 @@ use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
+use crate::planner::time_zone_casts::DAY_MICROS;
 
 /// 200,000 years, which leaves 60,000 for a distance.
 const FAR_DAYS: i32 = 200_000 * 365;
-const DAY_MICROSECONDS: i64 = 86_400_000_000;
 
 /// The plan, whose types are not resolved yet, with such keys.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -52,7 +52,7 @@ fn finite(key: &Expr, ty: &DataType) -> Result<Option<Expr>> {
     let far = |days: i32| match ty {
         DataType::Date32 => Some(lit(ScalarValue::Date32(Some(days)))),
         DataType::Timestamp(TimeUnit::Microsecond, zone) => {
-            Some(lit(ScalarValue::TimestampMicrosecond(Some(i64::from(days) * DAY_MICROSECONDS), zone.clone())))
+            Some(lit(ScalarValue::TimestampMicrosecond(Some(i64::from(days) * DAY_MICROS), zone.clone())))
         }
         _ => None,
     };
