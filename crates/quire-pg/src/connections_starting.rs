@@ -24,7 +24,6 @@ pub(crate) struct ConnectionsStarting(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
-    next: u64,
     /// By stage, and the oldest first.
     starting: BTreeMap<(u8, u64), Shutdown>,
 }
@@ -55,13 +54,11 @@ pub(crate) struct StartingConnection<'a> {
 }
 
 impl ConnectionsStarting {
-    /// Takes one in, where there may be `most` in each stage.
-    pub(crate) fn enter(&self, most: usize) -> StartingConnection<'_> {
+    /// Takes one in, where there may be `most` in each stage. `number` counts connections as they were accepted, which is not the order in which
+    /// their tasks begin: of a burst, the last often begins first.
+    pub(crate) fn enter(&self, number: u64, most: usize) -> StartingConnection<'_> {
         let displaced = Shutdown::new();
-        let mut waiting = self.0.lock();
-        let number = waiting.next;
-        waiting.next += 1;
-        waiting.put(Stage::Silent, number, displaced.clone(), most);
+        self.0.lock().put(Stage::Silent, number, displaced.clone(), most);
         StartingConnection { starting: self, number, most, stage: (Stage::Silent as u8).into(), displaced }
     }
 }
@@ -92,11 +89,11 @@ mod tests {
     #[test]
     fn the_one_that_has_waited_longest_makes_room() {
         let starting = ConnectionsStarting::default();
-        let (first, second) = (starting.enter(2), starting.enter(2));
+        let (first, second) = (starting.enter(0, 2), starting.enter(1, 2));
         drop(first);
-        let third = starting.enter(2);
+        let third = starting.enter(2, 2);
         assert!(!second.displaced.is_triggered());
-        let fourth = starting.enter(2);
+        let fourth = starting.enter(3, 2);
         assert!(second.displaced.is_triggered());
         assert!(!third.displaced.is_triggered() && !fourth.displaced.is_triggered());
     }
@@ -104,14 +101,14 @@ mod tests {
     #[test]
     fn those_of_one_stage_keep_nobody_out_of_another() {
         let starting = ConnectionsStarting::default();
-        let asked: Vec<_> = (0..3).map(|_| starting.enter(2)).collect();
+        let asked: Vec<_> = (0..3).map(|number| starting.enter(number, 2)).collect();
         asked.iter().for_each(|connection| connection.moves_to(Stage::Served));
         asked.iter().for_each(|connection| connection.moves_to(Stage::Asked));
         let is_displaced = |connection: &super::StartingConnection<'_>| connection.displaced.is_triggered();
         assert_eq!(asked.iter().map(is_displaced).collect::<Vec<_>>(), [true, false, false]);
-        let newcomers = [starting.enter(2), starting.enter(2)];
+        let newcomers = [starting.enter(3, 2), starting.enter(4, 2)];
         assert!(!newcomers.iter().any(is_displaced), "who is asked for a password does not keep them out");
-        let _silent = starting.enter(2);
+        let _silent = starting.enter(5, 2);
         assert!(newcomers.iter().any(is_displaced) && !is_displaced(&asked[1]) && !is_displaced(&asked[2]));
     }
 }

@@ -190,7 +190,7 @@ async fn accept(listener: TcpListener, engine: Arc<Engine>, options: PgOptions, 
         next_pid: AtomicI32::new(1000 + quire_kit::random::below(1 << 30) as i32),
         sessions: Mutex::default(),
     });
-    loop {
+    for arrival in 0.. {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             () = shutdown.triggered() => break,
@@ -205,7 +205,7 @@ async fn accept(listener: TcpListener, engine: Arc<Engine>, options: PgOptions, 
                         clock::sleep(FAREWELL).await;
                     };
                     tokio::select! {
-                        () = greet(door, stream, peer) => {}
+                        () = greet(door, stream, peer, arrival) => {}
                         () = overdue => tracing::info!(%peer, "connection dropped at shutdown: its client does not read"),
                     }
                 });

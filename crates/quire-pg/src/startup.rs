@@ -52,13 +52,13 @@ impl Drop for Registered<'_> {
     }
 }
 
-/// Talks to a client from its first byte to its last.
-pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr) {
+/// Talks to a client from its first byte to its last. `arrival` counts connections as they were accepted.
+pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, arrival: u64) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
     let mut wire = Wire::new(stream);
-    let starting = door.starting.enter(door.options.connections_max);
+    let starting = door.starting.enter(arrival, door.options.connections_max);
     let opening = tokio::select! {
         opening = clock::timeout(door.options.startup_timeout, open(door, &mut wire, peer, &starting)) => opening,
         () = starting.displaced.triggered() => Ok(Err(WireError::Protocol(too_many_arrivals()))),
