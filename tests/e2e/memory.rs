@@ -1,6 +1,6 @@
 //! Queries that want more memory than there is.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, lines, program};
@@ -114,4 +114,37 @@ async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
     let count = client.query("SELECT word FROM pairs, dozen, two, words ORDER BY 1 LIMIT 100000", &[]).await?.len();
     ensure!(count == 160 * 12 * 2 * 7, "{count} rows");
     quire.stop().await
+}
+
+/// What one kind of statement frees does not fit what the next one needs: kept, it came to more than five times the limit.
+#[tokio::test]
+async fn freed_memory_does_not_pile_up_above_the_limit() -> Result<()> {
+    const LIMIT_MIB: u64 = 256;
+    let mut quire = start(&format!("{LIMIT_MIB}MiB")).await?;
+    let client = quire.connect().await?;
+    client
+        .batch_execute(
+            "SET quire.target_partitions = 2;
+            CREATE TABLE texts AS SELECT md5(i::text) AS t, md5(i::text) || md5((-i)::text) AS u FROM generate_series(1, 1500000) AS i",
+        )
+        .await?;
+    let queries = [
+        ("SELECT count(*) FROM (SELECT DISTINCT t FROM texts) AS q", 1_500_000),
+        ("SELECT max(n) FROM (SELECT row_number() OVER (ORDER BY t) AS n FROM texts) AS q", 1_500_000),
+        ("SELECT count(*) FROM (SELECT u FROM texts UNION SELECT t FROM texts) AS q", 3_000_000),
+    ];
+    for (query, expected) in queries {
+        let count: i64 = client.query_one(query, &[]).await?.get(0);
+        ensure!(count == expected, "{query}: {count}");
+    }
+    // Far less than the time after which the allocator gives back by itself. The storage node is in the same process.
+    let patience = Instant::now() + Duration::from_secs(15);
+    loop {
+        let mib = quire.process().resident_bytes()? >> 20;
+        if mib < 2 * LIMIT_MIB + 64 {
+            return quire.stop().await;
+        }
+        ensure!(Instant::now() < patience, "the process has {mib} MiB");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }

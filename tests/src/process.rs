@@ -205,6 +205,13 @@ impl Process {
         Ok(Duration::from_millis(10 * ticks))
     }
 
+    /// The memory that it has of its own, in bytes: without the pages of files.
+    pub fn resident_bytes(&self) -> Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()?))?;
+        let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")).context("no RssAnon")?;
+        Ok(kib.trim().parse::<u64>()? << 10)
+    }
+
     /// What `/metrics` says.
     pub async fn metrics(&self) -> Result<String> {
         let (status, body) = http::get(self.http, "/metrics").await?;

@@ -1,6 +1,9 @@
-//! The allocator's options, which it reads before `main` begins, from the environment and nowhere else; and the memory it begins with.
+//! The allocator's options, which it reads before `main` begins, from the environment and nowhere else; the memory it begins with, and
+//! when it gives memory back.
 
+use std::convert::Infallible;
 use std::hint::black_box;
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::thread;
@@ -32,8 +35,13 @@ pub(crate) fn with_options() {
 /// The allocator looks for memory whose time is over when a thread ends, or needs more: a node that has nothing to do would keep all of it.
 const LOOKED_FOR_EVERY: Duration = Duration::from_secs(10);
 
-/// Has memory that was freed go back to the kernel when its time is over, whatever the process does then.
-pub(crate) fn give_back() {
+/// Has memory that was freed go back to the kernel when its time is over, whatever the process does then; and at once while the process
+/// has more than `bound`. Freed memory does not fit every later need: statements of different kinds left seven times what any of them used.
+pub(crate) fn give_back(bound: ByteSize) {
+    let keeps_bound = move || {
+        let Err(error) = keep_near(bound.as_u64());
+        tracing::warn!(%error, "the memory of the process is not known: what was freed goes back to the system only after some time");
+    };
     let looks = || {
         loop {
             thread::sleep(LOOKED_FOR_EVERY);
@@ -44,9 +52,50 @@ pub(crate) fn give_back() {
             }
         }
     };
-    if let Err(error) = thread::Builder::new().name("give memory back".into()).spawn(looks) {
-        tracing::warn!(%error, "memory that was freed goes back to the system only as other memory is asked for");
+    let named = |name: &str| thread::Builder::new().name(name.into());
+    if let Err(error) = named("give memory back").spawn(looks).and(named("bound memory").spawn(keeps_bound)) {
+        tracing::warn!(%error, "memory that was freed may go back to the system only as other memory is asked for");
     }
+}
+
+/// In this time a thread touches some 50 MB.
+const MEASURED_EVERY: Duration = Duration::from_millis(50);
+/// What is in use may be above the bound. Memory is then given back again when the process has grown by this share of the bound,
+const GROWTH: u64 = 16;
+/// or was measured so many times.
+const MEASURES_MAX: u32 = 20;
+
+/// Gives back what is free while the process has more than so many bytes.
+fn keep_near(bound: u64) -> io::Result<Infallible> {
+    // Of the last time that it gave back: what it had then, and how often it was above the bound since.
+    let (mut left, mut measures) = (0, 0);
+    loop {
+        thread::sleep(MEASURED_EVERY);
+        let now = resident_bytes()?;
+        if now <= bound {
+            continue;
+        }
+        measures += 1;
+        if now > left + bound / GROWTH || measures == MEASURES_MAX {
+            give_back_now();
+            (left, measures) = (resident_bytes()?, 0);
+        }
+    }
+}
+
+/// Before mimalloc says that it has no memory, it gives back all that is free; it has no other way to that without `unsafe`. So it is asked
+/// for more than a process has addresses.
+fn give_back_now() {
+    let mut too_much = Vec::<u8>::new();
+    let _refused = too_much.try_reserve_exact(black_box(1 << 60));
+    black_box(too_much);
+}
+
+/// The memory that the process has of its own: not the pages of files, which the kernel takes when it needs them.
+fn resident_bytes() -> io::Result<u64> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")?.trim().parse::<u64>().ok());
+    kib.map(|kib| kib << 10).ok_or_else(|| io::Error::other("/proc/self/status has no RssAnon"))
 }
 
 /// Of so many bytes at once memory is touched: the allocator gives parts of what was freed to whoever asks.

@@ -20,7 +20,7 @@ pub(crate) mod access;
 /// Runs until a signal.
 pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back();
+    allocator::give_back(args.memory.memory_limit);
     allocator::touch(args.memory.touched());
     life::ComputeThreads::start()?.run(serve(args))
 }

@@ -23,7 +23,7 @@ mod group;
 /// Runs until a signal.
 pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back();
+    allocator::give_back(args.memory.memory_limit);
     allocator::touch(args.memory.touched());
     let storage_side = life::half_runtime("storage")?;
     let result = life::ComputeThreads::start()?.run(serve(args, storage_side.handle()));

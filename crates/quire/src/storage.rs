@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use bytesize::ByteSize;
 use quire_kit::{Backoff, Shutdown, telemetry};
 use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
 
@@ -18,11 +19,13 @@ const RESTART_FIRST: Duration = Duration::from_millis(500);
 const RESTART_MAX: Duration = Duration::from_secs(15);
 /// How the process ends when the group has removed its node: the systemd unit does not start it again.
 const REMOVED: u8 = 4;
+/// A storage node keeps no freed memory above this: half of what a small one has.
+const KEPT_MAX: ByteSize = ByteSize::gib(2);
 
 /// Runs until a signal.
 pub(crate) fn run(args: Storage) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back();
+    allocator::give_back(KEPT_MAX.max(args.touch_memory));
     allocator::touch(args.touch_memory);
     life::runtime("storage")?.block_on(serve(args))
 }
