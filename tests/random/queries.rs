@@ -241,9 +241,10 @@ impl Maker<'_> {
             return (keys, Sets::Plain);
         }
         let all: Vec<usize> = (0..keys.len()).collect();
-        let sets = match self.random.between(0, 2) {
+        let sets = match self.random.between(0, 3) {
             0 => Sets::Rollup,
             1 => Sets::Cube,
+            2 => Sets::Partial,
             _ => Sets::Listed(vec![all, vec![0], vec![]]),
         };
         (keys, sets)

@@ -164,6 +164,10 @@ impl Select {
             Sets::Plain => keys,
             Sets::Rollup => format!("ROLLUP ({keys})"),
             Sets::Cube => format!("CUBE ({keys})"),
+            Sets::Partial => match self.group.as_slice() {
+                [first, others @ ..] if !others.is_empty() => format!("{first}, ROLLUP ({})", joined(others, ", ")),
+                _ => keys,
+            },
             Sets::Listed(sets) => {
                 let set = |set: &Vec<usize>| format!("({})", joined(set.iter().filter_map(|key| self.group.get(*key)), ", "));
                 format!("GROUPING SETS ({})", joined(sets.iter().map(set), ", "))

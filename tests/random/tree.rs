@@ -184,6 +184,8 @@ pub(crate) enum Sets {
     Plain,
     Rollup,
     Cube,
+    /// The first key, and a ROLLUP of the others.
+    Partial,
     /// Keys by their number, from 0.
     Listed(Vec<Vec<usize>>),
 }

@@ -147,7 +147,7 @@ fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> 
 }
 
 /// An operator whose rows keep the order of the sort below it, if there is one.
-fn with_order(node: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+pub(crate) fn with_order(node: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     if let Some(sort) = node.downcast_ref::<SortExec>() {
         let order = OrderingRequirements::from(sort.expr().clone());
         let fetch = sort.fetch();

@@ -1,5 +1,6 @@
 //! Which of the physical rules run, and in which order: DataFusion's and ours.
 
+mod kept_order;
 mod known_order;
 mod limited_groups;
 mod limited_windows;
@@ -23,6 +24,7 @@ use crate::decimals::DecimalArithmetic;
 use crate::grouping::Grouping;
 use crate::ordered_grouping::{LeafInOrder, OrderedGrouping};
 use crate::shared_subplans::{SameLeaf, SharedSubplans};
+use kept_order::{KeptOrder, KeptSorts};
 pub use known_order::is_less_known;
 use known_order::{KnownConstants, KnownOrder};
 use limited_groups::LimitedGroups;
@@ -71,12 +73,14 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     let place = rules.iter().position(is("EnsureCooperative")).expect("DataFusion has this rule, before dynamic filters");
     rules.insert(place, Arc::new(RaiseBarriers));
     rules.insert(place, Arc::new(SharedSubplans::new(same_leaf)));
+    rules.insert(place, Arc::new(KeptOrder));
     // Last: other rules know operators, not what stands for them.
     rules.push(Arc::new(RemoveBarriers));
     rules.push(Arc::new(OrderedGrouping::new(leaf_in_order)));
     rules.push(Arc::new(Refused));
     rules.push(Arc::new(DecimalArithmetic));
     rules.push(Arc::new(Grouping));
+    rules.insert(0, Arc::new(KeptSorts));
     // First: others go by what is known.
     rules.insert(0, Arc::new(KnownOrder));
     rules

@@ -137,7 +137,7 @@ impl ExtensionPlanner for GuardPlanner {
 
 /// Gives its input's rows in their order, and lets neither filters nor projections through: what an operator does unless it says otherwise.
 #[derive(Debug)]
-struct GuardExec {
+pub(crate) struct GuardExec {
     input: Arc<dyn ExecutionPlan>,
 }
 

@@ -12,8 +12,8 @@
 //!   come too late, by the keys that are left.
 //! - A column counts as constant behind a condition that leaves it one value between the least and the greatest of what is there by the statistics,
 //!   also where these are estimates; and for a kept plan there may be others the next time, as there may be another condition.
-//! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are. Each set has NULL for what it
-//!   lacks.
+//! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are, or where the key is a constant.
+//!   Each set has NULL for what it lacks.
 //! - Behind a sort with a limit, rows count as sorted by what is computed of its keys (`j <= 1`), until later rules have moved the limit. A window
 //!   whose partitions go by that then fails as it starts.
 //! - What is grouped by is a key of the groups, by the places of its columns. Behind a projection or another grouping, whatever has come to those
@@ -113,9 +113,22 @@ fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
 
 /// The node with less known of it, or of its inputs. These have been looked at before.
 fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    if has_constant_in_sets(&node) {
+        let node = with_inputs_hidden(node, orders)?.data;
+        return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::All)?) as Arc<dyn ExecutionPlan>));
+    }
     if let Some(columns) = sliding(&node) {
         return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::From(columns))?) as Arc<dyn ExecutionPlan>));
     }
+    with_inputs_hidden(node, orders)
+}
+
+fn has_constant_in_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
+    let keys = node.downcast_ref::<AggregateExec>().map(AggregateExec::group_expr);
+    keys.is_some_and(|keys| keys.has_grouping_set() && keys.expr().iter().any(|(key, _)| collect_columns(key).is_empty()))
+}
+
+fn with_inputs_hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let inputs = node.children().into_iter().zip(to_hide(&node, orders));
     let hidden: Vec<Option<Hidden>> = inputs.map(|(input, hidden)| known_of(input, hidden)).collect();
     if hidden.iter().all(Option::is_none) {

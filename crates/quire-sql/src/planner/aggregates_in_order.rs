@@ -6,19 +6,17 @@
 
 use std::sync::Arc;
 
+use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, Result};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::expr::Sort as SortKey;
-use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, SubqueryAlias};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::pg_operators::IN_ORDER;
-
-/// What a key is called that a subquery sorts by and does not give.
-const KEY: &str = "quire:sorted_by_";
+use crate::planner::sorted_rows::sorted;
 
 /// The plan with such orders written out.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -87,48 +85,4 @@ fn numbered(plan: &LogicalPlan) -> Result<(LogicalPlan, Vec<SortKey>)> {
     let plan = LogicalPlanBuilder::from(plan.clone()).window([row_number()])?.build()?;
     let number = plan.schema().columns().pop().map(|column| Expr::Column(column).sort(true, false));
     Ok((plan, number.into_iter().collect()))
-}
-
-/// A plan that passes on the rows of a sort, and the sort's keys in its own columns: one that it does not give is added to them.
-pub(super) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Option<(LogicalPlan, Vec<SortKey>)>> {
-    Ok(match plan {
-        LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Some((plan.clone(), sort.expr.clone())),
-        LogicalPlan::Filter(_) | LogicalPlan::Limit(_) => {
-            let Some((input, keys)) = sorted(plan.inputs()[0], added)? else { return Ok(None) };
-            Some((plan.with_new_exprs(plan.expressions(), vec![input])?, keys))
-        }
-        LogicalPlan::SubqueryAlias(alias) => {
-            let Some((input, keys)) = sorted(&alias.input, added)? else { return Ok(None) };
-            let inner = input.schema().columns();
-            let plan = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(input), alias.alias.clone())?);
-            let outer = plan.schema().columns();
-            let renamed = |column: &Column| inner.iter().position(|inner| inner == column).map(|at| outer[at].clone());
-            let keys = keys.into_iter().map(|key| {
-                let expr = key.expr.transform_up(|expr| match &expr {
-                    Expr::Column(column) => Ok(renamed(column).map_or(Transformed::no(expr), |to| Transformed::yes(Expr::Column(to)))),
-                    _ => Ok(Transformed::no(expr)),
-                })?;
-                Ok(SortKey { expr: expr.data, ..key })
-            });
-            Some((plan, keys.collect::<Result<_>>()?))
-        }
-        LogicalPlan::Projection(projection) => {
-            let Some((input, keys)) = sorted(&projection.input, added)? else { return Ok(None) };
-            let mut given = projection.expr.clone();
-            let mut places = vec![];
-            for key in &keys {
-                let place = given.iter().position(|expr| expr.clone().unalias() == key.expr);
-                places.push(place.unwrap_or_else(|| {
-                    *added += 1;
-                    given.push(key.expr.clone().alias(format!("{KEY}{added}")));
-                    given.len() - 1
-                }));
-            }
-            let plan = LogicalPlanBuilder::from(input).project(given)?.build()?;
-            let columns = plan.schema().columns();
-            let keys = keys.into_iter().zip(places).map(|(key, at)| SortKey { expr: Expr::Column(columns[at].clone()), ..key }).collect();
-            Some((plan, keys))
-        }
-        _ => None,
-    })
 }

@@ -5,17 +5,18 @@ use datafusion::logical_expr::LogicalPlan;
 
 use crate::planner::per_row_subqueries::{self, State};
 use crate::planner::{
-    aggregates_in_order, computed_limits, correlated_columns, deep_laterals, exists_as_value, fenced_subqueries, in_subqueries,
-    intersect_except_all, outer_values, repeated_keys, scalar_subqueries, set_operations, sought_constants, subqueries_below, ties,
-    ungrouped_columns, unneeded_sorts, untyped_literals, volatile_values, windows_in_order,
+    aggregates_in_order, computed_limits, correlated_columns, deep_laterals, determined_keys, exists_as_value, fenced_subqueries,
+    in_subqueries, intersect_except_all, outer_values, repeated_keys, scalar_subqueries, set_operations, sorted_items, sorted_subqueries,
+    sought_constants, subqueries_below, ties, ungrouped_columns, unneeded_sorts, untyped_literals, volatile_values, windows_in_order,
 };
 
 /// The plan with all of them. A part that is to run for each row goes into a call, where no later one finds it: it gets those first.
 pub(super) fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan> {
-    let plan = outer_values::apply(plan)?;
+    let plan = determined_keys::apply(plan).and_then(outer_values::apply)?;
     ungrouped_columns::check(&plan)?;
     let below = |plan| subqueries_below::apply(plan, session, &last);
     ties::apply(plan)
+        .and_then(sorted_subqueries::apply)
         .and_then(computed_limits::apply)
         .and_then(repeated_keys::apply)
         .and_then(set_operations::apply)
@@ -26,6 +27,7 @@ pub(super) fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPla
         .and_then(below)
         .and_then(|plan| per_row_subqueries::apply(plan, session, &|plan| scalar_subqueries::uncorrelated(plan).and_then(in_order)))
         .and_then(last)
+        .and_then(sorted_items::apply)
         .and_then(fenced_subqueries::apply)
 }
 

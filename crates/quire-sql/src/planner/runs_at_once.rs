@@ -14,9 +14,9 @@ use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Joi
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
 use quire_walk::Walk;
 
-use crate::planner::aggregates_in_order::sorted;
 use crate::planner::found_by_runs::{finds_few, folds};
 use crate::planner::per_row_subqueries::outer_references;
+use crate::planner::sorted_rows::sorted;
 
 /// The column that tells runs apart.
 pub(super) const RUN: &str = "quire:run";

@@ -1,6 +1,6 @@
 //! Removes sorts in subqueries whose order the outer query does not keep.
 //!
-//! Rows that are only projected, filtered or limited stay in that order, as in PostgreSQL. Grouping, joining or sorting them again destroys
+//! Rows that are only projected, filtered, unnested or limited stay in that order, as in PostgreSQL. Grouping, joining or sorting them again destroys
 //! it, so the inner sort would be work for nothing.
 
 use datafusion::common::Result;
@@ -29,7 +29,7 @@ fn seen(plan: LogicalPlan, is_seen: bool) -> Result<Transformed<LogicalPlan>> {
         return seen(sort.input.as_ref().clone(), false).map(|input| Transformed::yes(input.data));
     }
     let sees = match &plan {
-        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => is_seen,
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Unnest(_) => is_seen,
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) => true,
         _ => false,
     };

@@ -12,10 +12,8 @@ use crate::syntax::ast::{call, number};
 use crate::syntax::casts::integer_literal;
 use crate::syntax::column_names::{is_column, item_name, marked, parts};
 use crate::syntax::expressions::{binary, both, case, nested, taken};
+use crate::syntax::grouping_sets;
 use crate::syntax::identifiers::fold;
-
-/// Parts of a CUBE, as in PostgreSQL.
-const CUBE_PARTS_MAX: usize = 12;
 
 /// The item that a position means, as ORDER BY counts them.
 enum At<'a> {
@@ -154,10 +152,11 @@ pub(crate) fn of_distinct(select: &mut Select) {
 pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
     let GroupByExpr::Expressions(keys, _) = &mut select.group_by else { return Ok(()) };
     for key in keys.iter_mut() {
+        grouping_sets::write_out_nested(key)?;
         if let Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) = key {
             sets.iter_mut().flatten().try_for_each(|key| in_set(key, &select.projection))?;
         }
-        rolled_up_once(key);
+        grouping_sets::rolled_up_once(key);
         without_signs(key)?;
     }
     let flat = |key: Expr| match key {
@@ -165,7 +164,8 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
         key => vec![key],
     };
     *keys = std::mem::take(keys).into_iter().flat_map(flat).collect();
-    without_empty(keys);
+    grouping_sets::without_empty(keys);
+    grouping_sets::mark_end(keys);
     // Without keys the planner makes a group only for an aggregate, or for a literal.
     let is_subquery = |expr: &Expr| match expr {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
@@ -217,40 +217,4 @@ fn in_set(key: &mut Expr, items: &[SelectItem]) -> Result<(), SqlError> {
         At::Nothing => return Err(SqlError::new("42P10", format!("GROUP BY position {position} is not in select list"))),
     }
     Ok(())
-}
-
-/// `ROLLUP (s, s)` and `CUBE (x, (y, z))` as their grouping sets, each with what it says twice only once: the planner would take the columns of a
-/// set for different ones, and knows no lists there.
-fn rolled_up_once(key: &mut Expr) {
-    let is_cube = matches!(key, Expr::Cube(_));
-    let (Expr::Rollup(parts) | Expr::Cube(parts)) = key else { return };
-    let without_repeated = |parts: &[Vec<Expr>]| {
-        let mut once: Vec<Expr> = vec![];
-        for part in parts.iter().flatten() {
-            if !once.iter().any(|earlier| is_same(earlier, part)) {
-                once.push(part.clone());
-            }
-        }
-        once
-    };
-    let is_plain = parts.iter().all(|part| part.len() == 1) && without_repeated(parts).len() == parts.len();
-    if is_plain || is_cube && parts.len() > CUBE_PARTS_MAX {
-        return;
-    }
-    let chosen =
-        |bits: usize| parts.iter().enumerate().filter(|(at, _)| bits & 1 << at != 0).map(|(_, part)| part.clone()).collect::<Vec<_>>();
-    *key = Expr::GroupingSets(match is_cube {
-        true => (0..1 << parts.len()).rev().map(|bits| without_repeated(&chosen(bits))).collect(),
-        false => (0..=parts.len()).rev().map(|count| without_repeated(&parts[..count])).collect(),
-    });
-}
-
-/// `GROUP BY ()` makes one group of all rows, and beside other keys it says nothing.
-fn without_empty(keys: &mut Vec<Expr>) {
-    let is_empty = |key: &Expr| matches!(key, Expr::Tuple(parts) if parts.is_empty());
-    if keys.iter().all(is_empty) && !keys.is_empty() {
-        *keys = vec![Expr::GroupingSets(vec![vec![]])];
-    } else {
-        keys.retain(|key| !is_empty(key));
-    }
 }

@@ -27,6 +27,7 @@ pub(crate) mod extensions;
 mod filtered_arguments;
 pub(crate) mod function_forms;
 pub(crate) mod grouping;
+pub(crate) mod grouping_sets;
 mod hypothetical;
 pub(crate) mod identifiers;
 pub(crate) mod in_lists;

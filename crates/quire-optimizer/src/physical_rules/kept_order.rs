@@ -1,0 +1,138 @@
+//! Rows that have an order keep it on their way to the client, a limit or a window, as in PostgreSQL: `SELECT upper(name) FROM sorted_view`.
+//!
+//! DataFusion deals the batches of one partition out to several, to compute faster, and takes them back as they come. And it leaves out a sort
+//! below an operator that does not say that it keeps the order of its rows.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::Partitioning;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::memory::LazyMemoryExec;
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
+use quire_walk::Walk;
+
+use super::known_order::is_less_known;
+use crate::barrier::with_order;
+use crate::security_barrier::GuardExec;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The rule that keeps sorts below `unnest` and guards. It must run before orders are required.
+#[derive(Debug)]
+pub(super) struct KeptSorts;
+
+impl PhysicalOptimizerRule for KeptSorts {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let loses_order = |node: &Plan| node.is::<UnnestExec>() || node.is::<GuardExec>();
+        if !plan.exists(|node| Ok(loses_order(node)))? {
+            return Ok(plan);
+        }
+        let kept = |node: Plan| match loses_order(&node) {
+            true => node.map_children(|input| with_order(input).map(Transformed::yes)),
+            false => Ok(Transformed::no(node)),
+        };
+        plan.transform_up(kept).data()
+    }
+
+    fn name(&self) -> &str {
+        "KeptSorts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The rule that leaves such rows in their one partition. It must run when no more are made.
+#[derive(Debug)]
+pub(super) struct KeptOrder;
+
+impl PhysicalOptimizerRule for KeptOrder {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let within = |node: Plan| {
+            if node.is::<GlobalLimitExec>() || node.is::<CoalescePartitionsExec>() && node.fetch().is_some() {
+                undivided(node)
+            } else if is_window(&node) && node.children()[0].is::<CoalescePartitionsExec>() {
+                node.map_children(undivided)
+            } else {
+                Ok(Transformed::no(node))
+            }
+        };
+        plan.transform_up(within).data().and_then(undivided).data()
+    }
+
+    fn name(&self) -> &str {
+        "KeptOrder"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The plan, whose rows are not dealt out since they last had an order.
+fn undivided(plan: Plan) -> Result<Transformed<Plan>> {
+    let is_dealt =
+        plan.downcast_ref::<RepartitionExec>().is_some_and(|dealt| matches!(dealt.partitioning(), Partitioning::RoundRobinBatch(_)));
+    if !is_dealt && !passes_rows_on(&plan) {
+        return Ok(Transformed::no(plan));
+    }
+    let input = undivided(plan.children()[0].clone())?;
+    if is_dealt && has_order(&input.data) {
+        return Ok(Transformed::yes(input.data));
+    }
+    if !input.transformed {
+        return Ok(Transformed::no(plan));
+    }
+    let mut inputs: Vec<Plan> = plan.children().into_iter().cloned().collect();
+    inputs[0] = input.data;
+    replace_children_if_necessary(plan, inputs).map(Transformed::yes)
+}
+
+/// Whether the rows of its first input come out as they went in, if that has one partition; however many it has, they are the same rows.
+fn passes_rows_on(node: &Plan) -> bool {
+    node.is::<ProjectionExec>()
+        || node.is::<FilterExec>()
+        || node.is::<UnnestExec>()
+        || node.is::<LocalLimitExec>()
+        || node.is::<GlobalLimitExec>()
+        || node.is::<CoalescePartitionsExec>()
+        || node.is::<ScalarSubqueryExec>()
+        || node.is::<GuardExec>()
+        || is_less_known(node.as_ref())
+}
+
+/// Whether its rows have an order that a program may count on: sorted, a series, the items of a given array, or step by step of a recursion.
+fn has_order(plan: &Plan) -> bool {
+    if plan.output_partitioning().partition_count() != 1 {
+        return false;
+    }
+    if passes_rows_on(plan) {
+        return has_order(plan.children()[0]);
+    }
+    plan.is::<SortExec>()
+        || plan.is::<SortPreservingMergeExec>()
+        || plan.is::<LazyMemoryExec>()
+        || plan.is::<PlaceholderRowExec>()
+        || plan.is::<RecursiveQueryExec>()
+        || is_window(plan) && has_order(plan.children()[0])
+}
+
+fn is_window(node: &Plan) -> bool {
+    node.is::<BoundedWindowAggExec>() || node.is::<WindowAggExec>()
+}
