@@ -131,6 +131,7 @@ async fn run(family: Family, cases: u64) -> Result<()> {
     for seed in length.first_seed.. {
         let tables = family.tables(seed);
         servers.load(&tables).await?;
+        servers.cut_rows(seed).await?;
         for number in 1..=ROUND {
             let repeat = format!("FAMILY={} SEED={seed} COUNT={number}", family.name());
             findings.try_one(&mut servers, &tables, &family.case(seed, number, &tables), &repeat).await?;

@@ -17,6 +17,8 @@ const POSTGRES_SECONDS_MAX: u64 = 1;
 /// A server that does not even say that the time is over hangs.
 const HANG: Duration = Duration::from_secs(STATEMENT_SECONDS_MAX + 5);
 const POLL: Duration = Duration::from_millis(50);
+/// Rows of a batch, and partitions of a query (0: the processors).
+const CUTS: [(u32, u32); 6] = [(8192, 0), (2, 2), (8192, 5), (7, 3), (8192, 1), (3, 1)];
 /// Not UTC, and with a summer time: where a time without a zone meets one that has one, the session's counts.
 const ZONE: &str = "SET TimeZone = 'America/Chicago'";
 /// What the second schema of PostgreSQL does otherwise, so that an answer which depends on how it is found is not the same there.
@@ -42,6 +44,8 @@ pub(crate) struct Servers {
     /// PostgreSQL with the rows of each table the other way round.
     otherwise: Session,
     tables: Vec<Table>,
+    /// One of [`CUTS`].
+    cut: (u32, u32),
     /// Whether the tables may be others than these by now.
     pub(crate) changed: bool,
     /// How often Quire had no answer in time, since somebody last looked.
@@ -54,7 +58,7 @@ impl Servers {
         let ours = our_session(&quire).await?;
         let theirs = their_session(&postgres, "").await?;
         let otherwise = their_session(&postgres, OTHERWISE).await?;
-        Ok(Servers { quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], changed: false, late: 0 })
+        Ok(Servers { quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], cut: CUTS[0], changed: false, late: 0 })
     }
 
     /// Makes these tables the only ones.
@@ -77,6 +81,17 @@ impl Servers {
             }
         }
         Ok(())
+    }
+
+    /// Has Quire cut rows into batches and partitions as a seed says: a few rows then meet what otherwise only many thousand do.
+    pub(crate) async fn cut_rows(&mut self, seed: u64) -> Result<()> {
+        self.cut = CUTS[seed as usize % CUTS.len()];
+        self.set_cut().await
+    }
+
+    async fn set_cut(&mut self) -> Result<()> {
+        let (rows, partitions) = self.cut;
+        run(&mut self.ours, &format!("SET quire.batch_rows = {rows}; SET quire.target_partitions = {partitions}")).await.map(drop)
     }
 
     /// Runs what must not fail, on Quire and where PostgreSQL's answers come from.
@@ -118,6 +133,7 @@ impl Servers {
         if matches!(outcome, Outcome::Late | Outcome::Lost(_)) {
             self.late += 1;
             self.ours = self.new_session().await?;
+            self.set_cut().await?;
         }
         Ok(outcome)
     }

@@ -290,7 +290,13 @@ async fn run(name: &str, protocol: Protocol) -> Result<()> {
     let address = quire.address().to_string();
     let mut runner = Runner::new(|| {
         let address = address.clone();
-        async move { Ok::<_, PgError>(Driver { session: Session::open(&address).await?, protocol }) }
+        async move {
+            let mut session = Session::open(&address).await?;
+            if let Ok(settings) = std::env::var("QUIRE_SLT_SET") {
+                session.run(Protocol::Simple, &settings).await?;
+            }
+            Ok::<_, PgError>(Driver { session, protocol })
+        }
     });
     runner.add_label(protocol.label());
     // To the letter: no folding of blanks.

@@ -210,7 +210,7 @@ pub(crate) fn named_as(input: Arc<dyn ExecutionPlan>, schema: &DFSchema) -> Resu
 
 /// Gives its input's rows in their order, and lets neither filters nor projections through: what an operator does unless it says otherwise.
 #[derive(Debug)]
-struct OnceExec {
+pub(crate) struct OnceExec {
     input: Arc<dyn ExecutionPlan>,
     copy_of: Option<u64>,
 }

@@ -1,4 +1,5 @@
-//! Rows that have an order keep it on their way to the client, a limit or a window, as in PostgreSQL: `SELECT upper(name) FROM sorted_view`.
+//! Rows that have an order keep it on their way to the client, a limit or a window, as in PostgreSQL: `SELECT upper(name) FROM sorted_view`,
+//! and `SELECT random() FROM t ORDER BY name`, whose list is computed behind its sort.
 //!
 //! DataFusion deals the batches of one partition out to several, to compute faster, and takes them back as they come. And it leaves out a sort
 //! below an operator that does not say that it keeps the order of its rows.
@@ -8,19 +9,21 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_expr::Partitioning;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
-use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
@@ -29,6 +32,7 @@ use quire_walk::Walk;
 use super::known_order::is_less_known;
 use crate::barrier::with_order;
 use crate::security_barrier::GuardExec;
+use crate::volatile_expressions::OnceExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -106,31 +110,33 @@ fn undivided(plan: Plan) -> Result<Transformed<Plan>> {
 
 /// Whether the rows of its first input come out as they went in, if that has one partition; however many it has, they are the same rows.
 fn passes_rows_on(node: &Plan) -> bool {
-    node.is::<ProjectionExec>()
-        || node.is::<FilterExec>()
+    let goes_by_others = is_sort(node) || is_window(node) || node.is::<AggregateExec>() || node.is::<RepartitionExec>();
+    let says_so = node.maintains_input_order() == [true] && !goes_by_others;
+    says_so
         || node.is::<UnnestExec>()
-        || node.is::<LocalLimitExec>()
-        || node.is::<GlobalLimitExec>()
+        || node.is::<AsyncFuncExec>()
         || node.is::<CoalescePartitionsExec>()
         || node.is::<ScalarSubqueryExec>()
         || node.is::<GuardExec>()
+        || node.is::<OnceExec>()
         || is_less_known(node.as_ref())
 }
 
-/// Whether its rows have an order that a program may count on: sorted, a series, the items of a given array, or step by step of a recursion.
+/// Whether its rows have an order that a program may count on: sorted, given, a series, query by query of a union, or step by step of a recursion.
 fn has_order(plan: &Plan) -> bool {
-    if plan.output_partitioning().partition_count() != 1 {
-        return false;
-    }
-    if passes_rows_on(plan) {
+    if passes_rows_on(plan) || is_window(plan) {
         return has_order(plan.children()[0]);
     }
-    plan.is::<SortExec>()
-        || plan.is::<SortPreservingMergeExec>()
+    let is_in_order = is_sort(plan)
         || plan.is::<LazyMemoryExec>()
+        || plan.is::<DataSourceExec>()
         || plan.is::<PlaceholderRowExec>()
-        || plan.is::<RecursiveQueryExec>()
-        || is_window(plan) && has_order(plan.children()[0])
+        || plan.is::<RecursiveQueryExec>();
+    is_in_order && plan.output_partitioning().partition_count() == 1 || plan.is::<UnionExec>()
+}
+
+fn is_sort(node: &Plan) -> bool {
+    node.is::<SortExec>() || node.is::<SortPreservingMergeExec>()
 }
 
 fn is_window(node: &Plan) -> bool {

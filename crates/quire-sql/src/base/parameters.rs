@@ -184,6 +184,7 @@ const PARAMETERS: &[Parameter] = &[
         "Whether plans are reused; force_custom_plan plans each statement anew.",
     ),
     p("quire.as_of", "", Kind::Point, "Transactions read the database as it was then, and change nothing; empty is now."),
+    p("quire.batch_rows", "8192", Kind::Int(1, 8192, Unit::None), "Rows that an operator takes at once."),
     p(
         "quire.direct_grouping",
         "on",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use datafusion::config::ConfigNonZeroUsize;
 use quire_client::PastPoint;
 use quire_functions::encodings::Encoding;
 use quire_functions::values::{BytesForm, Home, IntervalForm, Style};
@@ -85,6 +86,8 @@ pub(crate) struct Planning {
     pub(crate) optimizer: OptimizerOptions,
     /// `quire.target_partitions`, when set.
     pub(crate) target_partitions: Option<usize>,
+    /// `quire.batch_rows`.
+    pub(crate) batch_rows: Option<ConfigNonZeroUsize>,
 }
 
 /// Parameters that say who the session is.
@@ -155,6 +158,7 @@ impl Settings {
                 search_path: self.schemas().into(),
                 optimizer: self.optimizer_options(),
                 target_partitions: self.target_partitions(),
+                batch_rows: self.get("quire.batch_rows").ok().and_then(|rows| rows.parse().ok()),
             };
             Arc::new(InForce {
                 planning: Arc::new(planning),

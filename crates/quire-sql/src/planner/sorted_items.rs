@@ -31,28 +31,36 @@ pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// A select list that makes rows, with a sort below; `None` of another plan, or if a key goes by the items.
 fn sorted_before(plan: &LogicalPlan, keys: &[SortKey]) -> Result<Option<LogicalPlan>> {
-    let input = match plan {
-        LogicalPlan::Projection(list) => through(plan, &list.expr, keys)?,
-        // A query that sorts by what it does not give is made one around another.
-        LogicalPlan::SubqueryAlias(named) => {
-            through(plan, &named.input.schema().columns().into_iter().map(Expr::Column).collect::<Vec<_>>(), keys)?
+    let Some(keys) = in_input(plan, keys)? else { return Ok(None) };
+    let input = plan.inputs()[0];
+    let sorted = match (sorted_before(input, &keys)?, plan) {
+        (Some(sorted), _) => sorted,
+        // Below the list that gives the arrays: other corrections look for that one in its place.
+        (None, LogicalPlan::Unnest(_)) => {
+            let Some(keys) = in_input(input, &keys)? else { return Ok(None) };
+            with_input(input, LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(input.inputs()[0].clone()), fetch: None }))?
         }
-        LogicalPlan::Unnest(unnest) => {
-            let is_kept = |column: &_| unnest.input.schema().has_column(column) && !unnest.exec_columns.contains(column);
-            if !keys.iter().all(|key| key.expr.column_refs().into_iter().all(is_kept)) {
-                return Ok(None);
-            }
-            let sorted = || LogicalPlan::Sort(Sort { expr: keys.to_vec(), input: unnest.input.clone(), fetch: None });
-            Some(sorted_before(&unnest.input, keys)?.unwrap_or_else(sorted))
-        }
-        _ => None,
+        (None, _) => return Ok(None),
     };
-    let over = |input: LogicalPlan| plan.clone().map_children(|_| Ok(Transformed::yes(input.clone()))).map(|plan| plan.data);
-    input.map(over).transpose()
+    with_input(plan, sorted).map(Some)
 }
 
-/// Likewise of the input of a node whose columns are `given`; `None` if a key would have another value there, or take long.
-fn through(node: &LogicalPlan, given: &[Expr], keys: &[SortKey]) -> Result<Option<LogicalPlan>> {
+fn with_input(node: &LogicalPlan, input: LogicalPlan) -> Result<LogicalPlan> {
+    node.clone().map_children(|_| Ok(Transformed::yes(input.clone()))).map(|node| node.data)
+}
+
+/// Keys in the columns of a node's input; `None` if one would have another value there, or take long.
+fn in_input(node: &LogicalPlan, keys: &[SortKey]) -> Result<Option<Vec<SortKey>>> {
+    let given: Vec<Expr> = match node {
+        LogicalPlan::Projection(list) => list.expr.clone(),
+        // A query that sorts by what it does not give is made one around another.
+        LogicalPlan::SubqueryAlias(named) => named.input.schema().columns().into_iter().map(Expr::Column).collect(),
+        LogicalPlan::Unnest(unnest) => {
+            let is_kept = |column: &_| unnest.input.schema().has_column(column) && !unnest.exec_columns.contains(column);
+            return Ok(keys.iter().all(|key| key.expr.column_refs().into_iter().all(is_kept)).then(|| keys.to_vec()));
+        }
+        _ => return Ok(None),
+    };
     let mut below = vec![];
     for key in keys {
         let computed = key.expr.clone().transform_up(|expr| match &expr {
@@ -64,5 +72,5 @@ fn through(node: &LogicalPlan, given: &[Expr], keys: &[SortKey]) -> Result<Optio
         }
         below.push(key.with_expr(computed.data));
     }
-    sorted_before(node.inputs()[0], &below)
+    Ok(Some(below))
 }

@@ -66,6 +66,7 @@ impl Session {
         options.extensions.insert(InStyle(now.planning.style));
         options.extensions.insert(now.planning.optimizer.clone());
         options.execution.target_partitions = now.planning.target_partitions.unwrap_or(self.statement.engine.target_partitions);
+        options.execution.batch_size = now.planning.batch_rows.unwrap_or(options.execution.batch_size);
         drop(state);
         self.statement.applied = Some(now);
     }
