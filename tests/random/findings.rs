@@ -48,6 +48,8 @@ impl Findings {
         let Some(mut judgement) = judge(servers, &case).await? else { return Ok(()) };
         if judgement.difference.kind == Kind::Late {
             // The machine may have been busy with something else.
+            servers.undo_changes().await?;
+            servers.keep_batches_whole().await?;
             let Some(again) = judge(servers, &case).await? else { return Ok(()) };
             judgement = again;
         }

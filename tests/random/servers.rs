@@ -17,8 +17,10 @@ const POSTGRES_SECONDS_MAX: u64 = 1;
 /// A server that does not even say that the time is over hangs.
 const HANG: Duration = Duration::from_secs(STATEMENT_SECONDS_MAX + 5);
 const POLL: Duration = Duration::from_millis(50);
-/// Rows of a batch, and partitions of a query (0: the processors).
-const CUTS: [(u32, u32); 6] = [(8192, 0), (2, 2), (8192, 5), (7, 3), (8192, 1), (3, 1)];
+/// Rows of a batch, partitions of a query (0: the processors), and whether joins hash: those that do not fit in memory sort.
+type Cut = (u32, u32, bool);
+const CUTS: [Cut; 7] = [(WHOLE, 0, true), (2, 2, true), (WHOLE, 5, true), (7, 3, false), (WHOLE, 1, true), (3, 1, true), (WHOLE, 0, false)];
+const WHOLE: u32 = 8192;
 /// Not UTC, and with a summer time: where a time without a zone meets one that has one, the session's counts.
 const ZONE: &str = "SET TimeZone = 'America/Chicago'";
 /// What the second schema of PostgreSQL does otherwise, so that an answer which depends on how it is found is not the same there.
@@ -45,7 +47,7 @@ pub(crate) struct Servers {
     otherwise: Session,
     tables: Vec<Table>,
     /// One of [`CUTS`].
-    cut: (u32, u32),
+    cut: Cut,
     /// Whether the tables may be others than these by now.
     pub(crate) changed: bool,
     /// How often Quire had no answer in time, since somebody last looked.
@@ -83,15 +85,23 @@ impl Servers {
         Ok(())
     }
 
-    /// Has Quire cut rows into batches and partitions as a seed says: a few rows then meet what otherwise only many thousand do.
+    /// Has Quire cut rows into batches and partitions, and join them, as a seed says: a few rows then meet what otherwise only many thousand do.
     pub(crate) async fn cut_rows(&mut self, seed: u64) -> Result<()> {
         self.cut = CUTS[seed as usize % CUTS.len()];
         self.set_cut().await
     }
 
+    /// Batches of the usual size, until the next seed: tiny ones take long for many rows.
+    pub(crate) async fn keep_batches_whole(&mut self) -> Result<()> {
+        self.cut.0 = WHOLE;
+        self.set_cut().await
+    }
+
     async fn set_cut(&mut self) -> Result<()> {
-        let (rows, partitions) = self.cut;
-        run(&mut self.ours, &format!("SET quire.batch_rows = {rows}; SET quire.target_partitions = {partitions}")).await.map(drop)
+        let (rows, partitions, hashes) = self.cut;
+        let settings =
+            format!("SET quire.batch_rows = {rows}; SET quire.target_partitions = {partitions}; SET quire.hash_joins = {hashes}");
+        run(&mut self.ours, &settings).await.map(drop)
     }
 
     /// Runs what must not fail, on Quire and where PostgreSQL's answers come from.

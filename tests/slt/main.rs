@@ -149,6 +149,7 @@ files! {
     select_computed_counts,
     select_constant_arrays,
     select_distinct_limits,
+    select_equal_constants,
     select_far_frames,
     select_float_keys,
     select_for_each_row,

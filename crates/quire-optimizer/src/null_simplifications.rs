@@ -4,8 +4,10 @@
 //! `i NOT IN (1) OR i NOT IN (2)` true. Both are NULL where `i` is, and a condition that is true in place of NULL gives rows. So it is given none
 //! that it would do this to: `NOT` is taken to the comparisons, of lists that must all have a value one is made here, and lists that must not
 //! have it are comparisons. It also takes `s ~ '.*'` for `s IS NOT NULL`.
+//!
+//! There, and in `s = 'a' AND s <> 'a'::varchar`, constants count as different if one has a note of its SQL type. So they are given none.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -79,12 +81,14 @@ pub fn simplified(expr: Expr, schema: &DFSchema, simplifier: &ExprSimplifier) ->
     simplifier.simplify(if would_be_misread(&expr) { with_unknown(with_constants(expr, simplifier)?, schema)? } else { expr })
 }
 
-/// Whether some value is looked for in two lists, or a text may be anything.
+/// Whether some value is looked for in two lists, or is to be one constant and not another; or a text may be anything.
 fn would_be_misread(expr: &Expr) -> bool {
     let mut subjects: HashSet<&Expr> = HashSet::new();
+    let mut equal: HashMap<&Expr, bool> = HashMap::new();
     let mut is_misread = false;
     let seen = expr.apply(|expr| {
         is_misread |= may_be_any_text(expr) || subject(expr).is_some_and(|subject| !subjects.insert(subject));
+        is_misread |= with_constant(expr).is_some_and(|(subject, is_equal)| *equal.entry(subject).or_insert(is_equal) != is_equal);
         Ok(if is_misread { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
     seen.is_err() || is_misread
@@ -95,6 +99,19 @@ fn subject(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::InList(among) => Some(uncast(&among.expr)),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => equalled(left).filter(|left| equalled(right) == Some(*left)),
+        _ => None,
+    }
+}
+
+/// What is compared with constants, and whether it is to equal one of them or none. The rule makes the one of the other behind NOT, and of `<=` with `>=`.
+fn with_constant(expr: &Expr) -> Option<(&Expr, bool)> {
+    match expr {
+        Expr::InList(among) => Some((uncast(&among.expr), !among.negated)),
+        Expr::Not(inner) => with_constant(inner).map(|(subject, is_equal)| (subject, !is_equal)),
+        Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::Eq | Operator::NotEq | Operator::GtEq | Operator::LtEq), right }) => {
+            let subject = [(left, right), (right, left)].into_iter().find(|(_, other)| is_constant(other))?.0;
+            Some((uncast(subject), *op != Operator::NotEq))
+        }
         _ => None,
     }
 }
@@ -127,7 +144,7 @@ fn with_constants(expr: Expr, simplifier: &ExprSimplifier) -> Result<Expr> {
         let is_whole = match &expr {
             Expr::Literal(..) | Expr::Alias(_) => false,
             // What is compared may be a condition with such lists itself.
-            Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Eq | Operator::NotEq, .. }) => !would_be_misread(&expr),
+            other if is_comparison(other) => !would_be_misread(other),
             other => is_constant(other),
         };
         if !is_whole {
@@ -135,7 +152,18 @@ fn with_constants(expr: Expr, simplifier: &ExprSimplifier) -> Result<Expr> {
         }
         Ok(Transformed::new(simplifier.simplify(expr)?, true, TreeNodeRecursion::Jump))
     })?;
-    Ok(changed.data)
+    let bare = |operand: Expr| match operand {
+        Expr::Literal(value, Some(_)) => Ok(Transformed::yes(Expr::Literal(value, None))),
+        other => Ok(Transformed::no(other)),
+    };
+    Ok(changed.data.transform_up(|expr| if is_comparison(&expr) { expr.map_children(bare) } else { Ok(Transformed::no(expr)) })?.data)
+}
+
+fn is_comparison(expr: &Expr) -> bool {
+    matches!(
+        expr,
+        Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Eq | Operator::NotEq | Operator::GtEq | Operator::LtEq, .. })
+    )
 }
 
 /// A column that is to equal a constant, and that.

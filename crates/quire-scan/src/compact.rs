@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
-use arrow::record_batch::RecordBatch;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 
 /// The same rows without the buffers of rows that are not among them: views may point into a whole page.
 pub fn compact(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
@@ -14,5 +14,5 @@ pub fn compact(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
         DataType::BinaryView => Arc::new(column.as_binary_view().gc()) as _,
         _ => column.clone(),
     });
-    RecordBatch::try_new(batch.schema(), columns.collect())
+    RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &RecordBatchOptions::new().with_row_count(Some(batch.num_rows())))
 }

@@ -88,6 +88,8 @@ pub(crate) struct Planning {
     pub(crate) target_partitions: Option<usize>,
     /// `quire.batch_rows`.
     pub(crate) batch_rows: Option<ConfigNonZeroUsize>,
+    /// `quire.hash_joins`.
+    pub(crate) hash_joins: bool,
 }
 
 /// Parameters that say who the session is.
@@ -159,6 +161,7 @@ impl Settings {
                 optimizer: self.optimizer_options(),
                 target_partitions: self.target_partitions(),
                 batch_rows: self.get("quire.batch_rows").ok().and_then(|rows| rows.parse().ok()),
+                hash_joins: self.get("quire.hash_joins").is_ok_and(|value| value == "on"),
             };
             Arc::new(InForce {
                 planning: Arc::new(planning),

@@ -10,6 +10,7 @@ use arrow::datatypes::{DataType, Field, Fields, Schema, TimestampMicrosecondType
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{FunctionRegistry, SessionState};
@@ -369,6 +370,13 @@ async fn released(pool: &dyn MemoryPool) {
     }
 }
 
+/// Has joins planned that sort both sides.
+pub(crate) fn prefer_sorting_joins(options: &mut ConfigOptions) {
+    options.optimizer.prefer_hash_join = false;
+    // In a single partition the planner knows no other joins.
+    options.execution.target_partitions = options.execution.target_partitions.max(2);
+}
+
 /// What `stream` gives. A hash join keeps one side in memory: when that has no room for it, and nothing was given yet, the query begins
 /// again with joins that sort, which spill.
 fn or_merged(
@@ -387,10 +395,7 @@ fn or_merged(
                 released(state.runtime_env().memory_pool.as_ref()).await;
                 tracing::info!(%error, "a hash join does not fit in memory: the query runs again with joins that sort");
                 metrics::counter!("quire_sql_merged_joins_total").increment(1);
-                let options = state.config_mut().options_mut();
-                options.optimizer.prefer_hash_join = false;
-                // In a single partition the planner knows no other joins.
-                options.execution.target_partitions = options.execution.target_partitions.max(2);
+                prefer_sorting_joins(state.config_mut().options_mut());
                 let physical = match is_optimized {
                     true => crate::planner::per_row_subqueries::of_optimized(&state, &plan).await?,
                     false => crate::planner::per_row_subqueries::physical_plan(&state, &plan, &context.state_weak_ref()).await?.0,

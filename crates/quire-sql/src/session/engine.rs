@@ -189,6 +189,8 @@ fn config(options: &EngineOptions) -> SessionConfig {
     inner.sql_parser.parse_float_as_decimal = true;
     // Rows of a subquery come in its order, as long as nothing above needs another.
     inner.sql_parser.enable_subquery_sort_elimination = false;
+    // Rows in memory (VALUES, RETURNING, what a function gave) have an order: they stay one partition.
+    inner.optimizer.repartition_file_scans = false;
     // A filter pushed from a join to a scan is evaluated there, on every row.
     inner.execution.parquet.pushdown_filters = true;
     // The rules are those of two passes: see `quire_optimizer::optimizer_rules`.

@@ -16,6 +16,7 @@ use crate::base::parameters::{self, Parameter, parameter};
 use crate::base::settings::IDENTITY;
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
+use crate::planner::query;
 use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
 use crate::session::show;
@@ -67,6 +68,10 @@ impl Session {
         options.extensions.insert(now.planning.optimizer.clone());
         options.execution.target_partitions = now.planning.target_partitions.unwrap_or(self.statement.engine.target_partitions);
         options.execution.batch_size = now.planning.batch_rows.unwrap_or(options.execution.batch_size);
+        options.optimizer.prefer_hash_join = true;
+        if !now.planning.hash_joins {
+            query::prefer_sorting_joins(options);
+        }
         drop(state);
         self.statement.applied = Some(now);
     }

@@ -9,6 +9,7 @@ use datafusion::common::Result;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, stream};
+use quire_scan::compact;
 
 use crate::execution::guarded_operators::bytes_of;
 
@@ -40,7 +41,8 @@ pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBat
                 Poll::Pending => break,
             }
         }
-        Poll::Ready(Some(concat_batches(&rows.schema(), &small).map_err(Into::into)))
+        // With texts of its own: it would list the page of each batch, and whoever takes rows from it goes through that list.
+        Poll::Ready(Some(concat_batches(&rows.schema(), &small).and_then(|all| compact(&all)).map_err(Into::into)))
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, batches))
 }
