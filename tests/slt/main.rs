@@ -176,6 +176,7 @@ files! {
     select_recursive,
     select_searching_joins,
     select_simplified,
+    select_sorting_joins,
     select_spared_rows,
     select_subqueries,
     select_subqueries_further_out,

@@ -159,7 +159,7 @@ pub(crate) fn with_order(node: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Executi
     node.map_children(|input| with_order(input).map(Transformed::yes)).map(|node| node.data)
 }
 
-fn raised(plan: Arc<dyn ExecutionPlan>, is_before: impl Fn(&Arc<dyn ExecutionPlan>) -> bool) -> Result<Arc<dyn ExecutionPlan>> {
+pub(crate) fn raised(plan: Arc<dyn ExecutionPlan>, is_before: impl Fn(&Arc<dyn ExecutionPlan>) -> bool) -> Result<Arc<dyn ExecutionPlan>> {
     let raised = plan.transform_up(|node| {
         Ok(match is_before(&node) {
             true => Transformed::yes(Arc::new(Barrier { input: node }) as Arc<dyn ExecutionPlan>),
@@ -169,7 +169,7 @@ fn raised(plan: Arc<dyn ExecutionPlan>, is_before: impl Fn(&Arc<dyn ExecutionPla
     Ok(raised?.data)
 }
 
-fn removed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+pub(crate) fn removed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let removed = plan.transform_up(|node| {
         let input = node.downcast_ref::<Barrier>().map(|barrier| barrier.input.clone());
         Ok(input.map_or_else(|| Transformed::no(node), Transformed::yes))

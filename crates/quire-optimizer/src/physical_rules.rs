@@ -6,6 +6,7 @@ mod limited_groups;
 mod limited_windows;
 mod merge_keys;
 mod running_filters;
+mod sorting_joins;
 mod unsupported_plans;
 mod written_order;
 
@@ -30,6 +31,7 @@ use known_order::{KnownConstants, KnownOrder};
 use limited_groups::LimitedGroups;
 use limited_windows::LimitedWindows;
 use running_filters::RunningFilters;
+use sorting_joins::BesideSortingJoins;
 use unsupported_plans::Refused;
 use written_order::WrittenOrder;
 
@@ -55,6 +57,9 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     let rule = rules.remove(from);
     let to = rules.iter().position(is("EnsureRequirements")).expect("DataFusion has this rule, before projections are pushed down");
     rules.insert(to, rule);
+    for rule in rules.iter_mut().filter(|rule| is("ProjectionPushdown")(rule)) {
+        *rule = Arc::new(BesideSortingJoins(rule.clone()));
+    }
     let place = rules.iter().position(is("EnsureRequirements")).expect("it is where it was");
     rules[place] = Arc::new(OverOffsets(rules[place].clone()));
     rules.insert(place, Arc::new(KnownConstants));
