@@ -42,7 +42,7 @@ use quire_kit::{cancel, clock};
 use quire_walk::Walk;
 
 use crate::execution::searching_join;
-use window_rows::{Account, Accounts, CountedExec, Keeps};
+use window_rows::{Account, Accounts, CountedExec, Keeps, keys_of_earlier_frames};
 
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
 const PAUSE_AFTER: Duration = Duration::from_millis(10);
@@ -163,7 +163,7 @@ impl AttendedExec {
         };
         let accounts = Accounts::default();
         let counted = |input: &Arc<dyn ExecutionPlan>| -> Arc<dyn ExecutionPlan> {
-            Arc::new(CountedExec { input: input.clone(), accounts: accounts.clone() })
+            Arc::new(CountedExec { input: input.clone(), accounts: accounts.clone(), keys: keys_of_earlier_frames(operator.as_ref()) })
         };
         let inputs = operator.children().into_iter().map(counted).collect();
         let runs = operator.clone().replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))?;

@@ -4,6 +4,8 @@
 //!
 //! With each batch, DataFusion 55.2 (`BoundedWindowAggExec`) copies the rows that wait for the end of their frame, and looks through all of them
 //! for it again. A million peers would take time with their square; so a batch has as many rows as wait.
+//!
+//! It takes a frame that ends at a distance before a row for complete. That of a row whose key is NULL has all such rows: no batch ends among them.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,6 +18,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
@@ -100,6 +103,28 @@ impl Account {
 pub(super) struct CountedExec {
     pub(super) input: Arc<dyn ExecutionPlan>,
     pub(super) accounts: Accounts,
+    /// Of [`keys_of_earlier_frames`].
+    pub(super) keys: Vec<Arc<dyn PhysicalExpr>>,
+}
+
+/// The keys of a window's RANGE frames that end before their row.
+pub(super) fn keys_of_earlier_frames(node: &dyn ExecutionPlan) -> Vec<Arc<dyn PhysicalExpr>> {
+    let functions = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr).unwrap_or_default();
+    let ends_earlier =
+        |frame: &WindowFrame| frame.units == WindowFrameUnits::Range && matches!(frame.end_bound, WindowFrameBound::Preceding(_));
+    let earlier = functions.iter().filter(|function| ends_earlier(function.get_window_frame()));
+    earlier.filter_map(|function| function.order_by().first()).map(|key| key.expr.clone()).collect()
+}
+
+/// Whether one of the keys is NULL in the last row.
+fn ends_with_null(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) -> Result<bool> {
+    let Some(last) = batch.num_rows().checked_sub(1) else { return Ok(true) };
+    for key in keys {
+        if key.evaluate(&batch.slice(last, 1))?.into_array(1)?.logical_null_count() > 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl fmt::Debug for CountedExec {
@@ -133,24 +158,25 @@ impl ExecutionPlan for CountedExec {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         let input = children.pop().ok_or_else(|| DataFusionError::Internal("counted rows of nothing".into()))?;
-        Ok(Arc::new(CountedExec { input, accounts: self.accounts.clone() }))
+        Ok(Arc::new(CountedExec { input, accounts: self.accounts.clone(), keys: self.keys.clone() }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let rows = self.input.execute(partition, context)?;
         let Some(account) = self.accounts.lock().get(&partition).cloned() else { return Ok(rows) };
-        let batches = stream::try_unfold((rows.fuse(), account), |(mut rows, account)| async move {
+        let batches = stream::try_unfold((rows.fuse(), account, self.keys.clone()), |(mut rows, account, keys)| async move {
             let wanted = if matches!(account.keeps, Keeps::Some) { account.waiting() } else { 0 };
-            let (mut parts, mut count) = (vec![], 0);
-            while (parts.is_empty() || count < wanted)
+            let (mut parts, mut count, mut is_open) = (vec![], 0, true);
+            while (is_open || count < wanted)
                 && let Some(batch) = rows.try_next().await?
             {
                 account.taken(&batch)?;
                 count += batch.num_rows();
+                is_open = ends_with_null(&batch, &keys)?;
                 parts.push(batch);
             }
             let batch = if parts.len() > 1 { Some(concat_batches(&parts[0].schema(), &parts)?) } else { parts.pop() };
-            Ok(batch.map(|batch| (batch, (rows, account))))
+            Ok(batch.map(|batch| (batch, (rows, account, keys))))
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
