@@ -1,15 +1,18 @@
-//! The conditions of joins that sort, which run where a hash join does not fit in memory.
+//! The conditions and keys of joins that sort, which run where a hash join does not fit in memory.
 //!
 //! DataFusion 55.2 (`SortMergeJoinExec`) moves a projection into the inputs of such a join, and its condition goes on reading the columns in their
 //! old places. It ignores a condition that reads no column, such as `random() < 0.1` or a subquery's value. And of an outer join it gives
-//! the condition the NULLs that stand for a missing row, and fails where the column is NOT NULL.
+//! the condition the NULLs that stand for a missing row, and fails where the column is NOT NULL. For IN and EXISTS it cannot compare
+//! a `timestamptz` or a `time` with one of the batch before.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{JoinSide, Result};
 use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::CastExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::SortMergeJoinExec;
@@ -25,13 +28,11 @@ pub(super) struct BesideSortingJoins(pub(super) PhysicalRule);
 
 impl PhysicalOptimizerRule for BesideSortingJoins {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let has_condition =
-            |node: &Arc<dyn ExecutionPlan>| node.downcast_ref::<SortMergeJoinExec>().is_some_and(|join| join.filter.is_some());
-        if !plan.exists(|node| Ok(has_condition(node)))? {
+        if !plan.exists(|node| Ok(node.is::<SortMergeJoinExec>()))? {
             return self.0.optimize(plan, config);
         }
-        let plan = plan.transform_up(with_columns).data()?;
-        barrier::removed(self.0.optimize(barrier::raised(plan, has_condition)?, config)?)
+        let plan = plan.transform_up(mended).data()?;
+        barrier::removed(self.0.optimize(barrier::raised(plan, |node| node.is::<SortMergeJoinExec>())?, config)?)
     }
 
     fn name(&self) -> &str {
@@ -43,18 +44,31 @@ impl PhysicalOptimizerRule for BesideSortingJoins {
     }
 }
 
-/// Such a join, whose condition has a column at least, and only columns that may be NULL.
-fn with_columns(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+fn mended(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let Some(join) = node.downcast_ref::<SortMergeJoinExec>() else { return Ok(Transformed::no(node)) };
-    let Some(condition) = &join.filter else { return Ok(Transformed::no(node)) };
+    let (left, right) = (join.left.clone(), join.right.clone());
+    let condition = join.filter.as_ref().map(|condition| with_columns(condition, &left.schema())).transpose()?;
+    let keys = join.on.iter().map(|(one, other)| Ok((comparable(one, &left.schema())?, comparable(other, &right.schema())?)));
+    let keys = keys.collect::<Result<_>>()?;
+    let join = SortMergeJoinExec::try_new(left, right, keys, condition, join.join_type, join.sort_options.clone(), join.null_equality)?;
+    Ok(Transformed::yes(Arc::new(join)))
+}
+
+/// A condition with a column at least, and only with columns that may be NULL.
+fn with_columns(condition: &JoinFilter, left: &Schema) -> Result<JoinFilter> {
     let (columns, schema) = match condition.column_indices() {
         // There is one: the key reads it.
-        [] => (vec![ColumnIndex { index: 0, side: JoinSide::Left }], Arc::new(join.left.schema().project(&[0])?)),
+        [] => (vec![ColumnIndex { index: 0, side: JoinSide::Left }], Arc::new(left.project(&[0])?)),
         columns => (columns.to_vec(), condition.schema().clone()),
     };
     let fields: Vec<_> = schema.fields().iter().map(|field| field.as_ref().clone().with_nullable(true)).collect();
-    let condition = JoinFilter::new(condition.expression().clone(), columns, Arc::new(Schema::new(fields)));
-    let (left, right, keys, order) = (join.left.clone(), join.right.clone(), join.on.clone(), join.sort_options.clone());
-    let join = SortMergeJoinExec::try_new(left, right, keys, Some(condition), join.join_type, order, join.null_equality)?;
-    Ok(Transformed::yes(Arc::new(join)))
+    Ok(JoinFilter::new(condition.expression().clone(), columns, Arc::new(Schema::new(fields))))
+}
+
+/// A key that is a time, as its number.
+fn comparable(key: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
+    Ok(match key.data_type(schema)? {
+        DataType::Timestamp(_, Some(_)) | DataType::Time64(_) => Arc::new(CastExpr::new(key.clone(), DataType::Int64, None)),
+        _ => key.clone(),
+    })
 }
