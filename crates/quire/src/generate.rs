@@ -146,7 +146,11 @@ fn settings() -> String {
     let part = |text: &str, meaning, rows: Vec<_>| format!("\n{text}\n{}", table(["Name", "Default", "Values", meaning], rows));
     SETTINGS.to_string()
         + &part("## Parameters of PostgreSQL", "Meaning", postgres)
-        + &part("## Parameters of Quire\n\nOptimizer rules that can be switched off. None changes an answer.", "Meaning", own)
+        + &part(
+            "## Parameters of Quire\n\nOptimizer rules that can be switched off, and sizes of the work. None changes an answer.",
+            "Meaning",
+            own,
+        )
         + &part(IDLE_SETTINGS, "In PostgreSQL it", idle)
 }
 
