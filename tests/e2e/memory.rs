@@ -148,3 +148,23 @@ async fn freed_memory_does_not_pile_up_above_the_limit() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
+
+/// The join and the groups leave no room for the batches between partitions. Which of them spill is chance, so it is tried several times.
+#[tokio::test]
+async fn rows_that_spill_between_partitions_arrive() -> Result<()> {
+    let mut quire = start("128MiB").await?;
+    let client = quire.connect().await?;
+    let fill = "CREATE TABLE texts AS SELECT md5(i::text) AS t, i::bigint AS n FROM generate_series(1, 1200000) AS i";
+    client.batch_execute(&format!("{fill}; SET quire.target_partitions = 2; SET statement_timeout = '60s'")).await?;
+    for _ in 0..10 {
+        match client
+            .query_one("SELECT count(*) FROM (SELECT t, n FROM texts EXCEPT SELECT t, n FROM texts WHERE n % 7 > 3) AS q", &[])
+            .await
+        {
+            Ok(row) => ensure!(row.get::<_, i64>(0) == 685_715, "{row:?}"),
+            // So little memory may be too little; that is an end as well.
+            Err(error) => ensure!(error.code().is_some_and(|code| code.code() == "53200"), "{error:?}"),
+        }
+    }
+    quire.stop().await
+}

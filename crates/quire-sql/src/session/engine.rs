@@ -189,6 +189,9 @@ fn config(options: &EngineOptions) -> SessionConfig {
     inner.sql_parser.parse_float_as_decimal = true;
     // Rows of a subquery come in its order, as long as nothing above needs another.
     inner.sql_parser.enable_subquery_sort_elimination = false;
+    // An exchange that spills (`RepartitionExec`, 55.2) reads its files in turn, and would wait for ever at an open one while the batch is in
+    // another. So each is closed behind its batch. Sorts and groups have files of their own.
+    inner.execution.max_spill_file_size_bytes = datafusion::config::ConfigNonZeroUsize::try_new(1).expect("1 is not 0");
     // Rows in memory (VALUES, RETURNING, what a function gave) have an order: they stay one partition.
     inner.optimizer.repartition_file_scans = false;
     // A filter pushed from a join to a scan is evaluated there, on every row.
