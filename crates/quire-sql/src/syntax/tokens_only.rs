@@ -6,6 +6,9 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{closing, is, is_word, keyword, word};
 
+/// Functions that have FROM among their arguments. There, and behind IS DISTINCT FROM, `a * b` is a product.
+const FROM_VALUE: [&str; 4] = ["EXTRACT", "OVERLAY", "SUBSTRING", "TRIM"];
+
 /// Whether a relation is to show its own rows alone.
 pub(crate) fn is_only(factor: &TableFactor) -> bool {
     matches!(factor, TableFactor::Table { args: None, with_ordinality: true, .. })
@@ -24,10 +27,20 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if OTHERS.iter().any(|first| is_word(tokens.first(), first)) || is_word(tokens.first(), "CREATE") && !is_word(tokens.get(1), "TABLE") {
         return tokens;
     }
+    // For each parenthesis that is open, whether a FROM in it comes before a value.
+    let mut of_values = vec![];
     let mut at = 1;
     while at < tokens.len() {
-        let names_table =
-            matches!(keyword(tokens.get(at - 1)), Keyword::FROM | Keyword::JOIN | Keyword::UPDATE | Keyword::INTO | Keyword::USING);
+        let before = tokens.get(at.wrapping_sub(2));
+        match tokens[at - 1].token {
+            Token::LParen => of_values.push(FROM_VALUE.iter().any(|function| is_word(before, function))),
+            Token::RParen => of_values.truncate(of_values.len().saturating_sub(1)),
+            _ => {}
+        }
+        let names_table = match keyword(tokens.get(at - 1)) {
+            Keyword::FROM => keyword(before) != Keyword::DISTINCT && of_values.last() != Some(&true),
+            other => matches!(other, Keyword::JOIN | Keyword::UPDATE | Keyword::INTO | Keyword::USING),
+        };
         if is_word(tokens.get(at), "ONLY") && (names_table || is(tokens.get(at - 1), &Token::Comma)) {
             only(&mut tokens, at);
         } else if names_table
