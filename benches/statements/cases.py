@@ -119,6 +119,9 @@ CASES = [
     Case("the last 3 rows of each group, by LATERAL", 100, one(lambda n: (
         f"SELECT sum(id) FROM generate_series(1, {n}) AS g, LATERAL (SELECT id FROM numbers WHERE grp = g ORDER BY t DESC LIMIT 3) AS l"
     )), grows=False),
+    Case("a subquery with a window, for each row", 2000, one(lambda n: (
+        f"SELECT sum((SELECT max(x) FROM (SELECT sum(p.id + r.id) OVER () AS x FROM parent p WHERE p.id <= r.grp) AS w)) FROM numbers r WHERE id <= {n}"
+    ))),
     Case("a median", 100_000, one(lambda n: (
         f"SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY id % 10007) FROM numbers WHERE id <= {n}"
     ))),

@@ -62,8 +62,8 @@ const GAPS: &[(&str, &[&str])] = &[
     ("a varchar that is chosen in a subquery, an array or a set operation may be announced as a text", &["wrong type: 25 for 1043"]),
     ("what extract gives of an infinite moment is no operand", &["not supported: 0A000 a computation with an infinite part"]),
     ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
-    ("a subquery that reads the row around it and calls random() is planned for each row", &["no answer in time", "random()"]),
-    ("so is a LATERAL that no join does and that selects the columns around it", &["no answer in time", "LATERAL"]),
+    ("a subquery that reads the row around it and calls random() runs by itself for each row", &["no answer in time", "random()"]),
+    ("so does a LATERAL that no join does and that selects the columns around it", &["no answer in time", "LATERAL"]),
     ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),
 ];
 

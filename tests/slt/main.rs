@@ -200,6 +200,7 @@ files! {
     shown_digits,
     subqueries_at_once,
     subqueries_nested,
+    subqueries_one_by_one,
     subqueries_typed_and_deep,
     sums_at_limits,
     temp_tables,

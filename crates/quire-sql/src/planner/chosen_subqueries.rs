@@ -1,19 +1,22 @@
 //! `CASE WHEN kind = 'user' THEN (SELECT name FROM users WHERE id = reference::int) END`: a subquery that may fail, for rows that do not choose it.
 //!
-//! DataFusion makes a join of it, for all rows. A call is made only for those that choose it, by CASE or `coalesce`.
+//! DataFusion makes a join of it, for all rows, or runs it before the first if it reads none. A call is made only for those that choose it, by CASE
+//! or `coalesce`.
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, lit};
 use quire_optimizer::{contains_node, has_expression, may_fail};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::node_expressions::expr_has_subquery;
+use crate::planner::node_expressions::{expr_has_subquery, subquery_of};
 use crate::planner::not_decorrelated::is_correlated;
+use crate::planner::outer_references::outer_references;
 use crate::planner::per_row_subqueries::{State, as_call, calls_below, is_call};
-use crate::planner::subquery_call::{CALL, UNWANTED, WANTED};
+use crate::planner::subquery_call::{Kind, UNWANTED, WANTED, call, runs_subquery};
+use crate::planner::volatile_values::plan_varies;
 
 /// The plan, whose types are resolved, with calls for the subqueries of such a choice.
 pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
@@ -26,9 +29,7 @@ pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
         }
         let (names, around) = (NamePreserver::new(&node), node.inputs()[0].schema().clone());
         let called = |expr: Expr| match is_choice(&expr, &around) {
-            true => {
-                expr.transform_up(|expr| as_call(expr, state)).map(|called| Transformed::new(called.data, true, TreeNodeRecursion::Jump))
-            }
+            true => with_calls(expr, state).map(|called| Transformed::new(called, true, TreeNodeRecursion::Jump)),
             false => Ok(Transformed::no(expr)),
         };
         let changed = node.map_own_expressions(|expr| {
@@ -55,22 +56,58 @@ fn has_choice(node: &LogicalPlan) -> Result<bool> {
 }
 
 fn is_choice(expr: &Expr, around: &DFSchema) -> bool {
-    let values: Vec<&Expr> = match expr {
+    let is_one = |expr: &Expr| match expr {
+        Expr::ScalarSubquery(subquery) if reads_no_row(subquery) => can_fail(subquery),
+        other => subquery_of(other).is_some_and(|subquery| is_correlated(subquery, around) && can_fail(subquery)),
+    };
+    choices(expr).into_iter().any(|value| value.exists(|expr| Ok(is_one(expr))).unwrap_or(false))
+}
+
+/// What a CASE or a `coalesce` may leave out.
+fn choices(expr: &Expr) -> Vec<&Expr> {
+    match expr {
         Expr::Case(case) => case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr).map(AsRef::as_ref).collect(),
         Expr::ScalarFunction(call) if call.func.name() == "coalesce" && call.args.first().is_some_and(is_fixed) => {
             call.args.iter().skip(1).collect()
         }
-        _ => return false,
-    };
-    let fails = |node: &LogicalPlan| Ok(node.expressions().iter().any(may_fail));
-    values.into_iter().any(|value| {
-        expr_has_subquery(value, &|subquery| is_correlated(subquery, around) && subquery.subquery.exists(fails).unwrap_or(true))
-    })
+        _ => vec![],
+    }
+}
+
+fn can_fail(subquery: &Subquery) -> bool {
+    subquery.subquery.exists(|node| Ok(node.expressions().iter().any(may_fail))).unwrap_or(true)
+}
+
+/// Whether it has one value for all rows, however often it runs.
+fn reads_no_row(subquery: &Subquery) -> bool {
+    outer_references(&subquery.subquery).is_ok_and(|read| read.is_empty()) && !plan_varies(&subquery.subquery).unwrap_or(true)
+}
+
+/// A choice with calls for its subqueries. Of those that read no row, only for the ones that may fail and be left out.
+fn with_calls(choice: Expr, state: &State) -> Result<Expr> {
+    let mut unneeded = vec![];
+    for value in choices(&choice) {
+        value.apply(|expr| {
+            if matches!(expr, Expr::ScalarSubquery(subquery) if reads_no_row(subquery) && can_fail(subquery)) {
+                unneeded.push(expr.clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+    }
+    let called = choice.transform_up(|expr| match &expr {
+        Expr::ScalarSubquery(subquery) if unneeded.contains(&expr) => call(Kind::Value, subquery, None, state).map(Transformed::yes),
+        _ => as_call(expr, state),
+    })?;
+    Ok(called.data)
 }
 
 /// Whether it can be looked at once more, before the calls are made, and tells the same then.
 fn is_fixed(expr: &Expr) -> bool {
-    !expr.is_volatile() && !expr_has_subquery(expr, &|_| true)
+    let runs_for_rows = |expr: &Expr| match expr {
+        Expr::ScalarSubquery(subquery) => !reads_no_row(subquery),
+        other => subquery_of(other).is_some(),
+    };
+    !expr.is_volatile() && !expr.exists(|expr| Ok(runs_for_rows(expr))).unwrap_or(true)
 }
 
 /// A CASE whose calls are made only for the rows that choose them: a call's values are there before the CASE is looked at. Where each look at a
@@ -124,7 +161,7 @@ pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>>
 /// A value whose calls are made for fewer rows: `narrowed` says for which, given for which they were made so far.
 fn restricted(value: Expr, narrowed: &dyn Fn(Expr) -> Expr) -> Result<Transformed<Expr>> {
     value.transform_up(|expr| match expr {
-        Expr::ScalarFunction(mut function) if function.func.name() == CALL => {
+        Expr::ScalarFunction(mut function) if runs_subquery(function.func.name()) => {
             let wanted = std::mem::replace(&mut function.args[0], lit(WANTED));
             function.args[0] = narrowed(wanted);
             Ok(Transformed::yes(Expr::ScalarFunction(function)))

@@ -22,7 +22,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::outer_references;
+use crate::planner::outer_references::outer_references;
 
 /// One of the two counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

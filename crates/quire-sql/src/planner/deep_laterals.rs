@@ -11,7 +11,8 @@ use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::expr_has_subquery;
-use crate::planner::per_row_subqueries::{Correct, State, lateral_on_condition, lateral_subquery, outer_references};
+use crate::planner::outer_references::outer_references;
+use crate::planner::per_row_subqueries::{Correct, State, lateral_on_condition, lateral_subquery};
 
 /// The plan with calls for such relations.
 pub(super) fn apply(plan: LogicalPlan, state: &State, correct: Correct<'_>) -> Result<LogicalPlan> {

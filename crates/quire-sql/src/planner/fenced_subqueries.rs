@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, guarded};
 use quire_walk::PlanWalk;
 
-use crate::planner::per_row_subqueries::outer_references;
+use crate::planner::outer_references::outer_references;
 
 /// The plan with a guard above each named query that skips no rows: `syntax` has written MATERIALIZED so.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {

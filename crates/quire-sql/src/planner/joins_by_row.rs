@@ -9,7 +9,8 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery, Union, lit};
 use quire_walk::Walk;
 
-use crate::planner::per_row_subqueries::{Correct, State, lateral, outer_references};
+use crate::planner::outer_references::outer_references;
+use crate::planner::per_row_subqueries::{Correct, State, lateral};
 
 /// What tells that a row has found a partner.
 const MATCHED: &str = "quire:matched";

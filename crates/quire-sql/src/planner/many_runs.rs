@@ -7,6 +7,7 @@ use arrow::compute::concat_batches;
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, Result};
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
@@ -14,24 +15,41 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
 use quire_optimizer::contains_expression;
+use quire_walk::PlanWalk;
 
 use crate::execution::task_context::task_context;
 use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::{analyzed, is_call, of_resolved, outer_references};
-use crate::planner::plan_cache::subquery_runs::rows_of_tables;
+use crate::planner::outer_references::outer_references;
+use crate::planner::per_row_subqueries::{analyzed, is_call, of_resolved};
+use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::runs_at_once::{AtOnce, RUN, outer_name};
 
 /// Fewer runs than these are planned one by one in the time that their one plan takes.
 const RUNS_MIN: usize = 5;
+/// Fewer than these take no longer with operators that are there already.
+const UNPLANNED_RUNS_MIN: usize = 50;
 /// Tables are read whole for them. So many rows are read while one run is planned, which may look its own up.
-const ROWS_PER_RUN: u64 = 10_000;
+pub(super) const ROWS_PER_RUN: u64 = 10_000;
 
-/// Whether so many runs are worth the attempt.
-pub(super) fn is_worth_it(subquery: &LogicalPlan, runs: usize) -> Result<bool> {
+/// Whether so many runs are worth the attempt, which `are_planned` each when they are made one by one.
+pub(super) fn is_worth_it(subquery: &LogicalPlan, runs: usize, are_planned: bool) -> Result<bool> {
     let has_query = |expr: &Expr| subquery_of(expr).is_some() || matches!(expr, Expr::SetComparison(_)) || is_call(expr);
-    Ok(runs >= RUNS_MIN
+    Ok(runs >= if are_planned { RUNS_MIN } else { UNPLANNED_RUNS_MIN }
         && rows_of_tables(subquery)?.is_some_and(|rows| rows / ROWS_PER_RUN < runs as u64)
         && !contains_expression(subquery, has_query)?)
+}
+
+/// The rows that a plan's tables have together; `None` if it reads anything else, or has to say what it reads.
+pub(super) fn rows_of_tables(plan: &LogicalPlan) -> Result<Option<u64>> {
+    let mut rows = Some(0);
+    plan.apply_throughout(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            let known = table_of(scan).filter(|table| table.has_columns_only() && table.reads.is_none());
+            rows = rows.zip(known).map(|(rows, table)| rows + table.row_count());
+        }
+        Ok(if rows.is_some() { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    })?;
+    Ok(rows)
 }
 
 /// The rows of a run for each row of `outer`, which are the values of the query around; with `any_row` only whether it has one. `None` where it is

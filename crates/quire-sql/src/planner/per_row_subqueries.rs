@@ -10,10 +10,8 @@
 //! further out ("suppliers of all parts": NOT EXISTS a part such that NOT EXISTS a supply of the part by the supplier). What is in the query
 //! that has those columns becomes a call in any query, before the planner tries; not in the condition of a join, which could not wait for it.
 
-use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 
-use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, JoinType, Result, ScalarValue, TableReference, UnnestOptions};
 use datafusion::error::DataFusionError;
@@ -32,7 +30,8 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::lateral_projections::{made_name, rows_beside};
 use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewritten, subquery_of, with_plan};
-use crate::planner::subquery_call::{CALL, Kind, call};
+use crate::planner::outer_references::{further_out, outer_references};
+use crate::planner::subquery_call::{Kind, call, runs_subquery};
 use crate::planner::{
     chosen_subqueries, compared_constants, constant_types, float_casts, infinite_parts, interval_keys, joins_by_row, nested_calls,
     not_decorrelated, refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
@@ -144,7 +143,7 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
 
 pub(super) fn is_call(expr: &Expr) -> bool {
     let Expr::ScalarFunction(ScalarFunction { func, .. }) = expr else { return false };
-    func.name() == CALL
+    runs_subquery(func.name())
 }
 
 /// Whether a subquery within `plan` reads columns that are not of the query it is in.
@@ -293,10 +292,10 @@ pub(super) fn lateral(join: &Join, state: &State, correct: Correct<'_>) -> Resul
         return where_true(plan, filter)?.build().map(Some);
     }
     let subquery = subquery.with_plan(Arc::new(correct(subquery.subquery.as_ref().clone())?));
-    let outer = outer_references(&subquery.subquery)?;
-    // Not all of them need be of the left side.
-    let further: Vec<_> = outer.iter().filter(|(_, column)| !join.left.schema().has_column(column)).cloned().collect();
-    let rows = call(Kind::Rows { keeps_all }, &subquery, None, outer, state).transform_up(|expr| {
+    // Not all that it reads need be of the left side.
+    let mut further = outer_references(&subquery.subquery)?;
+    further.retain(|(_, column)| !join.left.schema().has_column(column));
+    let rows = call(Kind::Rows { keeps_all }, &subquery, None, state)?.transform_up(|expr| {
         Ok(match further.iter().find(|(_, column)| expr.try_as_col() == Some(column)) {
             Some((field, column)) => Transformed::yes(Expr::OuterReferenceColumn(field.clone(), column.clone())),
             None => Transformed::no(expr),
@@ -397,64 +396,15 @@ fn operand_as_calls(expr: Expr, state: &State) -> Result<Expr> {
 /// A subquery as a call, if it depends on the query around it or is no value of its own.
 pub(crate) fn as_call(expr: Expr, state: &State) -> Result<Transformed<Expr>> {
     Ok(match expr {
-        Expr::ScalarSubquery(subquery) => {
-            let outer = outer_references(&subquery.subquery)?;
-            match outer.is_empty() {
-                true => Transformed::no(Expr::ScalarSubquery(subquery)),
-                false => Transformed::yes(call(Kind::Value, &subquery, None, outer, state)),
-            }
+        Expr::ScalarSubquery(subquery) if !outer_references(&subquery.subquery)?.is_empty() => {
+            Transformed::yes(call(Kind::Value, &subquery, None, state)?)
         }
-        Expr::Exists(Exists { subquery, negated }) => {
-            let outer = outer_references(&subquery.subquery)?;
-            Transformed::yes(call(Kind::Exists { negated }, &subquery, None, outer, state))
-        }
+        Expr::Exists(Exists { subquery, negated }) => Transformed::yes(call(Kind::Exists { negated }, &subquery, None, state)?),
         Expr::InSubquery(InSubquery { subquery, negated, expr }) => {
-            let outer = outer_references(&subquery.subquery)?;
-            Transformed::yes(call(Kind::In { negated }, &subquery, Some(*expr), outer, state))
+            Transformed::yes(call(Kind::In { negated }, &subquery, Some(*expr), state)?)
         }
         Expr::Case(case) => chosen_subqueries::in_case(case)?,
         Expr::ScalarFunction(call) if call.func.name() == "coalesce" => chosen_subqueries::in_coalesce(call)?,
         other => Transformed::no(other),
     })
-}
-
-pub(super) fn holds(schemas: &[DFSchemaRef], column: &Column) -> bool {
-    schemas.iter().any(|schema| schema.has_column(column))
-}
-
-/// The columns of the query around it that a subquery refers to.
-pub(super) fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Column)>> {
-    let mut found: Vec<(FieldRef, Column)> = vec![];
-    let inputs: Vec<DFSchemaRef> = plan.inputs().iter().map(|input| input.schema().clone()).collect();
-    plan.apply_own_expressions(|expr| {
-        expr.apply(|expr| {
-            found.extend(match expr {
-                Expr::OuterReferenceColumn(field, column) => vec![(field.clone(), column.clone())],
-                Expr::ScalarSubquery(subquery) => further_out(subquery, &inputs)?,
-                Expr::Exists(exists) => further_out(&exists.subquery, &inputs)?,
-                Expr::InSubquery(within) => further_out(&within.subquery, &inputs)?,
-                Expr::SetComparison(compared) => further_out(&compared.subquery, &inputs)?,
-                _ => vec![],
-            });
-            Ok(TreeNodeRecursion::Continue)
-        })
-    })?;
-    for (position, input) in plan.inputs().into_iter().enumerate() {
-        let mut inner = outer_references(input)?;
-        if position == 1 && matches!(plan, LogicalPlan::Join(_)) {
-            // LATERAL: what the left side has is not further out.
-            inner.retain(|(_, column)| !inputs[0].has_column(column));
-        }
-        found.extend(inner);
-    }
-    let mut known = HashSet::new();
-    found.retain(|(_, column)| known.insert(column.clone()));
-    Ok(found)
-}
-
-/// What a subquery within a subquery refers to beyond the one around it.
-fn further_out(subquery: &Subquery, around: &[DFSchemaRef]) -> Result<Vec<(FieldRef, Column)>> {
-    let mut references = outer_references(&subquery.subquery)?;
-    references.retain(|(_, column)| !holds(around, column));
-    Ok(references)
 }

@@ -11,9 +11,8 @@ pub(crate) mod descriptions;
 mod literals;
 mod open;
 mod operators;
-mod plan_tables;
+pub(super) mod plan_tables;
 mod statement_key;
-pub(crate) mod subquery_runs;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBu
 use quire_walk::Walk;
 
 use crate::planner::found_by_runs::{finds_few, folds};
-use crate::planner::per_row_subqueries::outer_references;
+use crate::planner::outer_references::outer_references;
 use crate::planner::sorted_rows::sorted;
 
 /// The column that tells runs apart.

@@ -12,7 +12,7 @@ use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::outer_references;
+use crate::planner::outer_references::outer_references;
 use crate::planner::sorted_rows::{passes_rows_on, sorted};
 
 /// The plan with such orders written out, for its result and its limits.

@@ -17,7 +17,8 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::joins_by_row;
 use crate::planner::node_expressions::{lasting_columns, subquery_of};
-use crate::planner::per_row_subqueries::{Correct, State, lateral_subquery, outer_references};
+use crate::planner::outer_references::outer_references;
+use crate::planner::per_row_subqueries::{Correct, State, lateral_subquery};
 
 /// What the columns are called that a sort is by.
 const KEY: &str = "quire:key_";

@@ -1,119 +1,58 @@
 //! A correlated subquery as an asynchronous function of the columns around it: it puts their values into the subquery's plan and runs that, once
 //! for each distinct set of them, or for each row where the subquery calls what differs from call to call. Many runs are made at once where that
-//! can be done (`many_runs`); else after a few there is one plan for those that follow ([`SubqueryRuns`]). Which subqueries become such calls
-//! is decided in `per_row_subqueries`. An IN that reads no row around it runs once (`subquery_values`).
+//! can be done (`many_runs`), else one by one (`subquery_plans`). Which subqueries become such calls is decided in `per_row_subqueries`. An IN that
+//! reads nothing of the rows that it is asked for runs once (`subquery_values`).
 
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{Array, ListArray, StructArray, make_comparator, new_empty_array};
+use arrow::array::{Array, ArrayRef, ListArray, StructArray, make_comparator, new_empty_array};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{SortOptions, cast, concat};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::cast::as_int32_array;
-use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, DFSchemaRef, Result, ScalarValue};
+use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
-use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility, lit,
+    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility, lit,
 };
-use datafusion::physical_plan::{ExecutionPlan, collect};
+use datafusion::physical_plan::collect;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_functions::functions::sql_error;
-use quire_kit::cancel;
-use quire_optimizer::open_constant;
-use quire_types::SqlType;
-use quire_walk::Walk;
 
 use crate::SqlError;
 use crate::execution::task_context::task_context;
-use crate::planner::node_expressions::rewritten;
-use crate::planner::per_row_subqueries::{State, analyzed, apply, holds, of_optimized, outer_references, physical_plan, reads_catalog};
-use crate::planner::plan_cache::subquery_runs::{SubqueryRuns, is_small};
+use crate::planner::outer_references::outer_references;
+use crate::planner::per_row_subqueries::{State, reads_catalog};
+use crate::planner::subquery_plans::SubqueryPlans;
 use crate::planner::subquery_values::{SubqueryValues, in_one_type};
-use crate::planner::{joined_subqueries, many_runs, volatile_values};
+use crate::planner::volatile_values::{VARYING_CALL, plan_varies};
+use crate::planner::{joined_subqueries, many_runs, open_values};
 
 /// The function that runs a subquery.
-pub(super) const CALL: &str = "quire_apply";
-
-/// For more distinct sets of outer values a subquery is planned once for all of them.
-const PLANNED_RUNS: usize = 3;
-
-/// For so many patterns of NULLs among the outer values there is such a plan.
-const PATTERNS_MAX: usize = 64;
+const CALL: &str = "quire_apply";
 
 /// Answers are forgotten between two batches when they are more than this.
 const ANSWERS_BYTES_MAX: usize = 4 << 20;
 
-/// Plans that are kept for their values: some ten kilobytes each.
-const OPTIMIZED_MAX: usize = 256;
+/// Of tables with fewer rows in all a run takes less time than to share it between processors.
+const SHARED_ROWS_MIN: u64 = 1 << 16;
+
+/// After so many batches of rows, many more are to be expected.
+const FIRST_BATCHES: usize = 3;
 
 /// Whether a row wants a call. Numbers, as the planner makes AND and OR of a CASE that gives booleans, and they look at all conditions.
 pub(super) const WANTED: i32 = 1;
 pub(super) const UNWANTED: i32 = 0;
-
-/// What stands for a column of the query around a subquery, with its type by SQL: a json is a text otherwise.
-fn typed(value: &Expr, field: &FieldRef) -> Expr {
-    match value {
-        Expr::Literal(value, _) => Expr::Literal(value.clone(), Some(FieldMetadata::from(field.as_ref()))),
-        Expr::Placeholder(Placeholder { id, field: Some(own) }) => {
-            let metadata = field.metadata().clone().into_iter().chain(own.metadata().clone()).collect();
-            Expr::Placeholder(Placeholder::new_with_field(id.clone(), Some(Arc::new(own.as_ref().clone().with_metadata(metadata)))))
-        }
-        other => other.clone(),
-    }
-}
-
-/// The subquery's plan with constants for the columns of the query around it.
-fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> Result<LogicalPlan> {
-    let within = |subquery: Subquery, inputs: &[DFSchemaRef]| -> Result<Subquery> {
-        let mut values = values.clone();
-        values.retain(|column, _| !holds(inputs, column));
-        let plan = substituted(subquery.subquery.as_ref().clone(), &values)?;
-        let known = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if values.contains_key(column));
-        let outer_ref_columns = subquery.outer_ref_columns.iter().filter(|expr| !known(expr)).cloned().collect();
-        Ok(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: subquery.spans })
-    };
-    let changed = plan.transform_up(|node| {
-        if let LogicalPlan::Subquery(subquery) = &node
-            && outer_references(&subquery.subquery)?.is_empty()
-        {
-            // It has nothing left to wait for.
-            return Ok(Transformed::yes(subquery.subquery.as_ref().clone()));
-        }
-        rewritten(node, |expr, inputs| match expr {
-            Expr::OuterReferenceColumn(ref field, ref column) => match values.get(column) {
-                Some(value) => Ok(Transformed::yes(typed(value, field))),
-                None => Ok(Transformed::no(expr)),
-            },
-            Expr::ScalarSubquery(subquery) => Ok(Transformed::yes(Expr::ScalarSubquery(within(subquery, inputs)?))),
-            Expr::Exists(mut exists) => {
-                exists.subquery = within(exists.subquery, inputs)?;
-                Ok(Transformed::yes(Expr::Exists(exists)))
-            }
-            Expr::InSubquery(mut of) => {
-                of.subquery = within(of.subquery, inputs)?;
-                Ok(Transformed::yes(Expr::InSubquery(of)))
-            }
-            Expr::SetComparison(mut compared) => {
-                compared.subquery = within(compared.subquery, inputs)?;
-                Ok(Transformed::yes(Expr::SetComparison(compared)))
-            }
-            other => Ok(Transformed::no(other)),
-        })
-    })?;
-    Ok(changed.data)
-}
 
 /// What is asked of the subquery's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -133,10 +72,20 @@ pub(super) enum Kind {
     },
 }
 
-pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, outer: Vec<(FieldRef, Column)>, state: &State) -> Expr {
-    let columns: Vec<Column> = outer.into_iter().map(|(_, column)| column).collect();
+/// Whether a function of this name runs one.
+pub(super) fn runs_subquery(name: &str) -> bool {
+    name == CALL || name == VARYING_CALL
+}
+
+pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state: &State) -> Result<Expr> {
+    // Its answers are kept by its arguments, so it depends on nothing else.
+    let (plan, open) = open_values::as_columns(&subquery.subquery)?;
+    let columns: Vec<Column> = outer_references(&plan)?.into_iter().map(|(_, column)| column).collect();
+    let given = |column: &Column| {
+        open.iter().find(|(own, _)| own == column).map_or_else(|| Expr::Column(column.clone()), |(_, value)| value.clone())
+    };
     // First whether the row wants it at all.
-    let args: Vec<Expr> = [lit(WANTED)].into_iter().chain(operand).chain(columns.iter().cloned().map(Expr::Column)).collect();
+    let args: Vec<Expr> = [lit(WANTED)].into_iter().chain(operand).chain(columns.iter().map(given)).collect();
     let returned = |data_type| Field::new(CALL, data_type, true);
     let returns = match kind {
         // With what tells types apart that are one to Arrow.
@@ -151,51 +100,48 @@ pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, outer
     };
     // Volatile, so that it stays where it is: joins and sorts cannot wait for it.
     let signature = Signature::any(args.len(), Volatility::Volatile);
-    let function = Apply {
-        kind,
-        plan: subquery.subquery.clone(),
-        columns,
-        returns: Arc::new(returns),
-        state: state.clone(),
-        signature,
-        kept: Mutex::default(),
-    };
+    let name = if plan_varies(&plan)? { VARYING_CALL } else { CALL };
+    let function = Apply { name, kind, plan, columns, returns: Arc::new(returns), state: state.clone(), signature, kept: Mutex::default() };
     let function = AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf();
-    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args))
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args)))
 }
 
-fn without_nulls(values: &[ScalarValue]) -> Vec<ScalarValue> {
-    values.iter().filter(|value| !value.is_null()).cloned().collect()
-}
-
-/// What was found and planned for the rows so far. A join may give them a few at a time.
-#[derive(Default)]
+/// What was found and planned for the rows so far. A join may give them a few at a time, and so do the runs of a subquery around this one.
 struct Kept {
+    session: SessionState,
+    plans: SubqueryPlans,
     /// By the call's arguments; none of a subquery that gives something else each time.
     answers: HashMap<Vec<ScalarValue>, ScalarValue>,
     bytes: usize,
-    /// By which of the outer values are NULL: a plan is for any values but that.
-    runs: HashMap<Vec<bool>, Runs>,
-    /// By their values, of a subquery that runs again for the same ones.
-    optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
+    batches: usize,
     /// Whether runs could not be made at once.
     is_one_by_one: bool,
-    /// Of an IN that reads no row around it.
-    values: Option<SubqueryValues>,
-}
-
-/// Runs with NULLs in the same places.
-#[derive(Default)]
-struct Runs {
-    asked: usize,
-    /// The one plan for all of them, once that has been tried.
-    planned: Option<Option<SubqueryRuns>>,
+    /// Of an IN that reads nothing of the rows, with the values that it reads.
+    values: Option<(Vec<ScalarValue>, SubqueryValues)>,
 }
 
 impl Kept {
     fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) {
         self.bytes += answer.size() + ScalarValue::size_of_vec(&given);
         self.answers.insert(given, answer);
+    }
+
+    /// The rows for these values.
+    async fn run(&mut self, outer: &[ScalarValue]) -> Result<Vec<RecordBatch>> {
+        let session = &self.session;
+        self.plans.run(session, outer, &|operators| collect(operators, task_context(session)).boxed()).await
+    }
+
+    /// For each value whether it is among the rows for these values, or `negated` is not.
+    async fn among(&mut self, outer: Vec<ScalarValue>, sought: &ArrayRef, negated: bool) -> Result<ArrayRef> {
+        let session = &self.session;
+        let values = match self.values.take().filter(|(read, _)| *read == outer) {
+            Some((_, values)) => values,
+            None => self.plans.run(session, &outer, &|operators| SubqueryValues::of(operators, sought, session).boxed()).await?,
+        };
+        let found = values.have(sought, negated, session)?;
+        self.values = Some((outer, values));
+        Ok(Arc::new(found))
     }
 }
 
@@ -208,6 +154,7 @@ impl fmt::Debug for Kept {
 /// A subquery as a function of the columns around it.
 #[derive(Debug)]
 struct Apply {
+    name: &'static str,
     kind: Kind,
     plan: Arc<LogicalPlan>,
     columns: Vec<Column>,
@@ -236,7 +183,7 @@ impl Hash for Apply {
 
 impl ScalarUDFImpl for Apply {
     fn name(&self) -> &str {
-        CALL
+        self.name
     }
 
     fn signature(&self) -> &Signature {
@@ -259,60 +206,70 @@ impl ScalarUDFImpl for Apply {
 impl Apply {
     fn answers(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
         async move {
-            let gone = || DataFusionError::Internal("the session of this query is gone".into());
-            let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
-            // Only so do functions get the session's time zone and types.
-            session.mark_start_execution();
-            let arrays = args.args.iter().map(|a| a.to_array(args.number_rows)).collect::<Result<Vec<_>>>()?;
-            let (wanted, arrays) =
-                arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
-            let wanted = as_int32_array(wanted)?;
-            let is_same_each_time = !volatile_values::plan_varies(&self.plan)?;
-            if self.kind == Kind::Value
-                && is_same_each_time
-                && wanted.values().iter().all(|wanted| *wanted == WANTED)
-                && reads_catalog(&self.plan)?
-                && let Some(values) = joined_subqueries::values(&session, &self.plan, &outer_references(&self.plan)?, arrays).await?
-            {
-                return Ok(ColumnarValue::Array(cast(&values, self.returns.data_type())?));
-            }
-            if is_small(&self.plan)? {
-                session.config_mut().options_mut().execution.target_partitions = 1;
-            }
-            let mut kept = self.kept.lock().pop().unwrap_or_default();
-            if let (Kind::In { negated }, [sought], true) = (self.kind, arrays, is_same_each_time && wanted.values().contains(&WANTED)) {
-                let values = match kept.values.take() {
-                    Some(values) => values,
-                    None => SubqueryValues::of(self.operators(&session, &[], &mut kept, true).await?, sought, &session).await?,
-                };
-                let found = values.have(sought, negated, &session)?;
-                self.kept.lock().push(Kept { values: Some(values), ..kept });
-                return Ok(ColumnarValue::Array(Arc::new(found)));
-            }
-            let given = |row: usize| arrays.iter().map(|array| ScalarValue::try_from_array(array, row)).collect::<Result<Vec<_>>>();
-            let asked = (0..args.number_rows).map(|row| (wanted.value(row) == WANTED).then(|| given(row)).transpose());
-            let asked = asked.collect::<Result<Vec<_>>>()?;
-            if is_same_each_time {
-                self.find_answers(&session, &asked, &mut kept).await?;
-            }
-            let mut out = Vec::with_capacity(args.number_rows);
-            for given in &asked {
-                out.push(match given.as_ref().map(|given| (given, kept.answers.get(given))) {
-                    None => ScalarValue::try_from(self.returns.data_type())?,
-                    Some((_, Some(answer))) => answer.clone(),
-                    Some((given, None)) => self.answer(&session, given, &self.run(&session, self.outer(given), &mut kept, false).await?)?,
-                });
-            }
+            let kept = self.kept.lock().pop();
+            let mut kept = kept.map_or_else(|| self.nothing_kept(), Ok)?;
+            let answers = self.of_rows(&args, &mut kept).await?;
+            kept.batches += 1;
             if kept.bytes > ANSWERS_BYTES_MAX {
                 (kept.answers, kept.bytes) = Default::default();
             }
             self.kept.lock().push(kept);
-            if out.is_empty() {
-                return Ok(ColumnarValue::Array(new_empty_array(self.returns.data_type())));
-            }
-            Ok(ColumnarValue::Array(ScalarValue::iter_to_array(out)?))
+            Ok(ColumnarValue::Array(answers))
         }
         .boxed()
+    }
+
+    fn nothing_kept(&self) -> Result<Kept> {
+        let gone = || DataFusionError::Internal("the session of this query is gone".into());
+        let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
+        // Only so do functions get the session's time zone and types.
+        session.mark_start_execution();
+        if many_runs::rows_of_tables(&self.plan)?.is_some_and(|rows| rows < SHARED_ROWS_MIN) {
+            session.config_mut().options_mut().execution.target_partitions = 1;
+        }
+        let plans = SubqueryPlans::new(&self.plan, &self.columns, matches!(self.kind, Kind::Exists { .. }), &self.state)?;
+        Ok(Kept { session, plans, answers: HashMap::new(), bytes: 0, batches: 0, is_one_by_one: false, values: None })
+    }
+
+    async fn of_rows(&self, args: &ScalarFunctionArgs, kept: &mut Kept) -> Result<ArrayRef> {
+        let arrays = args.args.iter().map(|a| a.to_array(args.number_rows)).collect::<Result<Vec<_>>>()?;
+        let (wanted, arrays) = arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
+        let wanted = as_int32_array(wanted)?;
+        let is_same_each_time = kept.plans.is_same_each_time;
+        if self.kind == Kind::Value
+            && is_same_each_time
+            && wanted.values().iter().all(|wanted| *wanted == WANTED)
+            && reads_catalog(&self.plan)?
+            && let Some(values) = joined_subqueries::values(&kept.session, &self.plan, &outer_references(&self.plan)?, arrays).await?
+        {
+            return Ok(cast(&values, self.returns.data_type())?);
+        }
+        let of_all_rows = |value: &ColumnarValue| if let ColumnarValue::Scalar(value) = value { Some(value.clone()) } else { None };
+        if let Kind::In { negated } = self.kind
+            && is_same_each_time
+            && wanted.values().contains(&WANTED)
+            && let Some(outer) = self.outer(&args.args).iter().map(of_all_rows).collect()
+        {
+            return kept.among(outer, &arrays[0], negated).await;
+        }
+        let given = |row: usize| arrays.iter().map(|array| ScalarValue::try_from_array(array, row)).collect::<Result<Vec<_>>>();
+        let asked = (0..args.number_rows).map(|row| (wanted.value(row) == WANTED).then(|| given(row)).transpose());
+        let asked = asked.collect::<Result<Vec<_>>>()?;
+        if is_same_each_time {
+            self.find_answers(&asked, kept).await?;
+        }
+        let mut answers = Vec::with_capacity(args.number_rows);
+        for given in &asked {
+            answers.push(match given.as_ref().map(|given| (given, kept.answers.get(given))) {
+                None => ScalarValue::try_from(self.returns.data_type())?,
+                Some((_, Some(answer))) => answer.clone(),
+                Some((given, None)) => {
+                    let rows = kept.run(self.outer(given)).await?;
+                    self.answer(&kept.session, given, &rows)?
+                }
+            });
+        }
+        if answers.is_empty() { Ok(new_empty_array(self.returns.data_type())) } else { ScalarValue::iter_to_array(answers) }
     }
 }
 
@@ -345,94 +302,12 @@ impl Apply {
     }
 
     /// The values of the query around it; before them there may be what IN looks for.
-    fn outer<'v>(&self, given: &'v [ScalarValue]) -> &'v [ScalarValue] {
+    fn outer<'v, Value>(&self, given: &'v [Value]) -> &'v [Value] {
         &given[given.len() - self.columns.len()..]
     }
 
-    /// The subquery with constants in the places of the columns around it, its types resolved.
-    fn with_constants(&self, session: &SessionState, constants: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
-        let values = self.columns.iter().cloned().zip(constants).collect();
-        let mut plan = apply(substituted(self.plan.as_ref().clone(), &values)?, &self.state, &Ok)?;
-        if matches!(self.kind, Kind::Exists { .. }) {
-            plan = LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()?;
-        }
-        analyzed(session, plan, &self.state)
-    }
-
-    /// A plan for whatever values there are where these are not NULL; `None` if there is none. What is wrong with the subquery, a run that is planned tells.
-    async fn runs(&self, session: &SessionState, outer: &[ScalarValue]) -> Option<SubqueryRuns> {
-        // What tells types apart that are one to Arrow, kept operators do not know of a constant.
-        let is_plain = |(field, _): &(FieldRef, Column)| match SqlType::of_field(field) {
-            Some(SqlType::Varchar(_)) => true,
-            ty => ty == SqlType::of_arrow(field.data_type()),
-        };
-        if !outer_references(&self.plan).ok()?.iter().all(is_plain) {
-            return None;
-        }
-        let mut numbers = 0..;
-        let open = outer.iter().map(|value| match value.is_null() {
-            true => Ok(Expr::Literal(value.clone(), None)),
-            false => open_constant(format!("${}", numbers.next().unwrap_or_default()), value),
-        });
-        let open = open.collect::<Result<Vec<_>>>().ok()?;
-        let plan = self.with_constants(session, open.into_iter()).ok()?;
-        match Box::pin(SubqueryRuns::of(plan, &without_nulls(outer), session)).await {
-            Ok(runs) => runs,
-            Err(error) => {
-                tracing::debug!(%error, "a subquery is planned for each run");
-                None
-            }
-        }
-    }
-
-    /// How the subquery runs for these values.
-    async fn operators(
-        &self,
-        session: &SessionState,
-        outer: &[ScalarValue],
-        kept: &mut Kept,
-        is_same_each_time: bool,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let nulls: Vec<bool> = outer.iter().map(ScalarValue::is_null).collect();
-        if kept.runs.len() < PATTERNS_MAX || kept.runs.contains_key(&nulls) {
-            let Runs { asked, planned } = kept.runs.entry(nulls).or_default();
-            *asked += 1;
-            if *asked > PLANNED_RUNS && planned.is_none() {
-                *planned = Some(self.runs(session, outer).await);
-            }
-            if let Some(Some(runs)) = planned {
-                match runs.run(&without_nulls(outer)).await {
-                    Ok(Some(operators)) => return Ok(operators),
-                    Ok(None) => {}
-                    Err(error) if cancel::check().is_err() => return Err(error),
-                    Err(error) => tracing::warn!(%error, "a subquery's operators cannot run again: they are made anew"),
-                }
-            }
-        }
-        if let Some(optimized) = kept.optimized.get(outer) {
-            return of_optimized(session, optimized).await;
-        }
-        let plan = self.with_constants(session, outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
-        let (physical, optimized) = physical_plan(session, &plan, &self.state).await?;
-        if !is_same_each_time && kept.optimized.len() < OPTIMIZED_MAX {
-            kept.optimized.extend(optimized.map(|optimized| (outer.to_vec(), optimized)));
-        }
-        Ok(physical)
-    }
-
-    /// The rows for these values.
-    async fn run(
-        &self,
-        session: &SessionState,
-        outer: &[ScalarValue],
-        kept: &mut Kept,
-        is_same_each_time: bool,
-    ) -> Result<Vec<RecordBatch>> {
-        collect(self.operators(session, outer, kept, is_same_each_time).await?, task_context(session)).await
-    }
-
     /// Finds the answers that are not known yet, of a subquery that gives the same for the same values.
-    async fn find_answers(&self, session: &SessionState, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
+    async fn find_answers(&self, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
         // IN may look for several values among the rows of one run.
         let (mut runs, mut numbers): (Vec<Vec<&Vec<ScalarValue>>>, _) = (vec![], HashMap::new());
         for given in asked.iter().flatten().filter(|given| !kept.answers.contains_key(*given)) {
@@ -441,21 +316,22 @@ impl Apply {
             runs[run].push(given);
         }
         let mut at_once = None;
-        if !kept.is_one_by_one && many_runs::is_worth_it(&self.plan, runs.len())? {
+        let are_planned = kept.batches < FIRST_BATCHES || kept.plans.plans_each_run();
+        if !kept.is_one_by_one && many_runs::is_worth_it(&self.plan, runs.len(), are_planned)? {
             let outer = (0..self.columns.len()).map(|at| ScalarValue::iter_to_array(runs.iter().map(|run| self.outer(run[0])[at].clone())));
             let any_row = matches!(self.kind, Kind::Exists { .. });
-            at_once = Box::pin(many_runs::rows(session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await?;
+            at_once = Box::pin(many_runs::rows(&kept.session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await?;
             kept.is_one_by_one = at_once.is_none();
         }
         for (number, run) in runs.into_iter().enumerate() {
             let rows = match &at_once {
                 Some(rows) => vec![rows[number].clone()],
-                None => self.run(session, self.outer(run[0]), kept, true).await?,
+                None => kept.run(self.outer(run[0])).await?,
             };
             for given in run {
                 if !kept.answers.contains_key(given) {
                     // A part would hold the texts of all runs, and count as that much.
-                    kept.remember(given.clone(), self.answer(session, given, &rows)?.compacted());
+                    kept.remember(given.clone(), self.answer(&kept.session, given, &rows)?.compacted());
                 }
             }
         }

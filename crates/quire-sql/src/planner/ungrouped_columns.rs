@@ -7,7 +7,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::outer_references;
+use crate::planner::outer_references::outer_references;
 
 /// 42803 for a subquery that reads such a column.
 pub(super) fn check(plan: &LogicalPlan) -> Result<()> {

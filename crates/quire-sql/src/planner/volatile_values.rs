@@ -19,7 +19,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::{Aggregate, Sort, SubqueryAlias, Window};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection};
 use parking_lot::Mutex;
-use quire_optimizer::{contains_expression, contains_node, copy_of, is_once, once, varies};
+use quire_optimizer::{contains_expression, contains_node, copy_of, has_expression, is_once, once, varies};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::aggregates_in_order::function;
@@ -34,9 +34,13 @@ const UNNEST_PLACEHOLDER: &str = "__unnest_placeholder";
 /// What subqueries with such values are called, with a number.
 const APART: &str = "quire:varying";
 
+/// The function that runs a subquery with such values for each row (`subquery_call`), of whose plan nothing is seen.
+pub(super) const VARYING_CALL: &str = "quire_apply_varying";
+
 /// Whether a plan would give other rows if it ran again on the same tables.
 pub(crate) fn plan_varies(plan: &LogicalPlan) -> Result<bool> {
-    contains_node(plan, |node| Ok(node.expressions().iter().any(varies)))
+    let is_call = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if call.func.name() == VARYING_CALL);
+    contains_node(plan, |node| Ok(node.expressions().iter().any(varies) || has_expression(node, is_call)?))
 }
 
 /// The plan with a name of its own in each subquery that has such values. DataFusion takes subqueries that read alike for one, and

@@ -166,6 +166,11 @@ impl ScanExec {
         ScanExec { spec, filters, expected, statistics, ..self.anew() }
     }
 
+    /// The same scan with filters like its own.
+    pub(crate) fn filtered_by(&self, filters: Vec<Arc<dyn PhysicalExpr>>) -> ScanExec {
+        ScanExec { filters, ..self.anew() }
+    }
+
     /// The same scan, for as long as nobody knows of which rows.
     pub(crate) fn without_rows(&self) -> ScanExec {
         let spec = ScanSpec { view: Arc::default(), delta: vec![], own: OwnRows::default(), ..self.spec.clone() };

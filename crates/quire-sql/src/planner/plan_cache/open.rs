@@ -112,20 +112,6 @@ impl OpenPlan {
         OpenPlan { plan, constants: vec![], items: Items::default() }
     }
 
-    /// A plan with placeholders `$0`, `$1`, … for values of those types.
-    pub(super) fn of_types(plan: LogicalPlan, types: &[DataType], state: &SessionState) -> Result<OpenPlan> {
-        // What they are computed from is nobody's business.
-        let constants: Vec<Constant> = types.iter().map(|data_type| Constant { expr: lit(true), data_type: data_type.clone() }).collect();
-        let items = Items::of(&plan, &constants, state)?;
-        let plan = state.optimizer().optimize(plan, state, |_, _| {})?;
-        Ok(OpenPlan { plan, constants, items })
-    }
-
-    /// Whether it is the plan for these values of its constants, too.
-    pub(super) fn holds_for(&self, values: &[Expr]) -> bool {
-        self.items.are_unlike(values)
-    }
-
     /// The values of its constants for a statement's literals; `None` if one of them is none of its type, or two of them would make another plan.
     pub(super) fn values(&self, literals: &[Value], state: &SessionState) -> Option<Vec<Expr>> {
         let home = Home::new(state.config_options().execution.time_zone.as_deref().unwrap_or("UTC"), 0);

@@ -12,7 +12,7 @@ use quire_walk::PlanWalk;
 use crate::planner::plan_cache::open;
 use crate::table::provider::QuireTable;
 
-pub(super) fn table_of(scan: &TableScan) -> Option<&QuireTable> {
+pub(crate) fn table_of(scan: &TableScan) -> Option<&QuireTable> {
     scan.source.downcast_ref::<DefaultTableSource>()?.table_provider.downcast_ref::<QuireTable>()
 }
 

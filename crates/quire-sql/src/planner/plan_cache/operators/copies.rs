@@ -13,17 +13,15 @@ use datafusion::logical_expr::physical_planning_context::{ScalarSubqueryResults,
 use datafusion::physical_expr::expressions::{InListExpr, Literal, in_list};
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::execution_plan::has_same_children_properties;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::scalar_subquery::{ScalarSubqueryExec, ScalarSubqueryLink};
-use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use quire_types::{RowId, TableId};
 
+use crate::execution::fresh_operators;
 use crate::planner::plan_cache::operators::{number_of, reads_moments};
 use crate::table::provider::QuireTable;
 use crate::table::scan_exec::ScanExec;
@@ -75,19 +73,7 @@ impl<'a> Copies<'a> {
         if inputs.is_empty() {
             return Ok(node.clone());
         }
-        if let Some(join) = node.downcast_ref::<HashJoinExec>() {
-            let copy = join.builder().with_new_children(inputs)?.reset_state();
-            return match self.join_filter(join.filter())? {
-                Some(filter) => copy.with_filter(Some(filter)).build_exec(),
-                None => copy.build_exec(),
-            };
-        }
-        let properties = match has_same_children_properties(node.as_ref(), &inputs)? {
-            true => ChildrenPropertiesMode::Keep,
-            false => ChildrenPropertiesMode::Recompute,
-        };
-        let copy = node.clone().replace_children(inputs, ReplaceChildrenOptions::new(properties))?;
-        self.with_own(copy)
+        self.with_own(fresh_operators::over(node, inputs)?)
     }
 
     /// An operator over its inputs with what this run has for itself.
@@ -110,23 +96,10 @@ impl<'a> Copies<'a> {
                 let copy = NestedLoopJoinExecBuilder::new(join.left().clone(), join.right().clone(), *join.join_type());
                 return Ok(Arc::new(copy.with_filter(Some(filter)).with_projection_ref(join.projection().clone()).build()?));
             }
-        } else if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
-            // What has been the least and the greatest until now is shared by all that are made of it.
-            if !aggregate.dynamic_expressions_produced().is_empty() {
-                let copy = AggregateExec::try_new(
-                    *aggregate.mode(),
-                    aggregate.group_expr().clone(),
-                    aggregate.aggr_expr().to_vec(),
-                    aggregate.filter_expr().to_vec(),
-                    aggregate.input().clone(),
-                    aggregate.input_schema(),
-                )?;
-                return Ok(Arc::new(copy.with_limit_options(aggregate.limit_options())));
-            }
-        } else if let Some(sort) = node.downcast_ref::<SortExec>() {
-            // Likewise the rows that are last until now, and what it has measured.
-            let copy = SortExec::new(sort.expr().clone(), sort.input().clone());
-            return Ok(Arc::new(copy.with_preserve_partitioning(sort.preserve_partitioning()).with_fetch(sort.fetch())));
+        } else if let Some(join) = node.downcast_ref::<HashJoinExec>()
+            && let Some(filter) = self.join_filter(join.filter())?
+        {
+            return join.builder().with_filter(Some(filter)).build_exec();
         }
         Ok(node)
     }
