@@ -281,6 +281,7 @@ pub(crate) fn aggregates(ty: Type) -> Forms {
             "sum(DISTINCT {int}){tail}",
             "sum({smallint}){tail}",
             "max({bigint}){tail}",
+            "regr_count(DISTINCT {int}, {numeric}){tail}",
         ],
         Type::Numeric => &[
             "sum({bigint}){tail}",
@@ -290,6 +291,7 @@ pub(crate) fn aggregates(ty: Type) -> Forms {
             "min({numeric}){tail}",
             "round(stddev_samp({int}){tail}, 3)",
             "round(var_pop({numeric}){tail}, 3)",
+            "round(var_pop(DISTINCT {int}){tail}, 3)",
         ],
         // The last digit of a deviation depends on the order of the rows, and would decide ties where they are sorted by it.
         Type::Float => &[
@@ -306,9 +308,13 @@ pub(crate) fn aggregates(ty: Type) -> Forms {
             "array_to_string(array_agg(DISTINCT {text} ORDER BY {0}){tail}, ',')",
         ],
         Type::Bool => &["bool_and({bool}){tail}", "bool_or({bool}){tail}", "every({bool}){tail}"],
-        Type::Int => {
-            &["min({int}){tail}", "max({int}){tail}", "bit_or({int}){tail}", "percentile_disc(0.5) WITHIN GROUP (ORDER BY {int}){tail}"]
-        }
+        Type::Int => &[
+            "min({int}){tail}",
+            "max({int}){tail}",
+            "bit_or({int}){tail}",
+            "bit_xor(DISTINCT {int}){tail}",
+            "percentile_disc(0.5) WITHIN GROUP (ORDER BY {int}){tail}",
+        ],
         _ => &["min({any}){tail}", "max({any}){tail}"],
     }
 }

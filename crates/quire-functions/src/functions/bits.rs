@@ -12,6 +12,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Grou
 use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s, int8s};
+use super::distinct_rows;
 use super::native::{Call, no_function, sql_error};
 use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use crate::SqlError;
@@ -174,6 +175,9 @@ impl AggregateUDFImpl for Bitwise {
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        if let Some(fields) = distinct_rows::state_fields(&args) {
+            return Ok(fields);
+        }
         match args.return_field.data_type().is_string() {
             true => Ok(vec![Arc::new(Field::new("bits", DataType::Utf8View, true))]),
             false => self.inner.state_fields(args),
@@ -182,18 +186,18 @@ impl AggregateUDFImpl for Bitwise {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if !args.return_field.data_type().is_string() {
-            return self.inner.accumulator(args);
+            return distinct_rows::accumulator(&args, self.inner.accumulator(AccumulatorArgs { is_distinct: false, ..args.clone() })?);
         }
         let operation = match self.name() {
             "bit_and" => "AND",
             "bit_or" => "OR",
             _ => "XOR",
         };
-        Ok(Box::new(JoinedBits { operation, found: None }))
+        distinct_rows::accumulator(&args, Box::new(JoinedBits { operation, found: None }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        !args.return_field.data_type().is_string() && self.inner.groups_accumulator_supported(args)
+        !args.is_distinct && !args.return_field.data_type().is_string() && self.inner.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {

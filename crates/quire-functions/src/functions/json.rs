@@ -51,14 +51,19 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         object("jsonb_object", Jsonb),
         // What json_agg gathers.
         stable("quire_json_item", vec![form(&[Any], Gives::Is(Json), item)]),
+        // What json_object_agg gathers, of a key and the text of its value.
+        stable("quire_json_member", vec![form(&[Any, Text], Gives::Is(Text), member)]),
         // What json_agg and json_object_agg make of the values that were gathered.
         gathered("quire_json_list", &[Array], Json, |call| gathered_list(call, false)),
         gathered("quire_json_distinct", &[Array], Json, |call| gathered_list(call, true)),
         gathered("quire_jsonb_list", &[Array], Jsonb, |call| gathered_list(call, false)),
-        gathered("quire_jsonb_distinct", &[Array], Jsonb, |call| distinct_list(call, false)),
-        gathered("quire_jsonb_distinct_desc", &[Array], Jsonb, |call| distinct_list(call, true)),
-        gathered("quire_json_object", &[Array, Array], Json, gathered_object),
-        gathered("quire_jsonb_object", &[Array, Array], Jsonb, gathered_object),
+        gathered("quire_jsonb_distinct_asc_nulls_last", &[Array], Jsonb, |call| distinct_list(call, false, false)),
+        gathered("quire_jsonb_distinct_asc_nulls_first", &[Array], Jsonb, |call| distinct_list(call, false, true)),
+        gathered("quire_jsonb_distinct_desc_nulls_last", &[Array], Jsonb, |call| distinct_list(call, true, false)),
+        gathered("quire_jsonb_distinct_desc_nulls_first", &[Array], Jsonb, |call| distinct_list(call, true, true)),
+        gathered("quire_json_object", &[Array], Json, |call| gathered_object(call, false)),
+        gathered("quire_json_distinct_object", &[Array], Json, |call| gathered_object(call, true)),
+        gathered("quire_jsonb_object", &[Array], Jsonb, |call| gathered_object(call, false)),
         Function::udf(
             "json_strip_nulls",
             vec![form(&[Json], Gives::Is(Json), |call| call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json)))))))],
@@ -301,23 +306,18 @@ fn build_object(call: &Call) -> Result<ArrayRef> {
     }
     let mut members = vec![];
     for i in (0..call.arrays.len()).step_by(2) {
-        let (key, ty) = (call.arrays[i].data_type(), SqlType::of_field(&call.fields[i]));
-        let is_document = matches!(ty, Some(SqlType::Json | SqlType::Jsonb | SqlType::Composite(_)));
-        if is_document || key.is_nested() && !is_range(key) {
-            return Err(sql_error(SqlError::new("22023", "key value must be scalar, not array, composite, or json")));
-        }
-        members.push((outputs(&call.arrays[i], &call.fields[i], call.home)?, column(call, i + 1)?));
+        members.push((keys(call, i)?, column(call, i + 1)?));
     }
     made(
         call,
         (0..call.rows).map(|row| {
             let mut shown = vec![];
             for (i, (keys, values)) in members.iter().enumerate() {
-                if keys.is_null(row) {
+                let Some(key) = &keys[row] else {
                     let error = SqlError::new("22023", format!("argument {} cannot be null", i * 2 + 1));
                     return Err(error.with_hint("Object keys should be text."));
-                }
-                shown.push(format!("{} : {}", quoted(keys.value(row)), values[row].as_deref().unwrap_or("null")));
+                };
+                shown.push(format!("{key} : {}", values[row].as_deref().unwrap_or("null")));
             }
             Ok(Some(format!("{{{}}}", shown.join(", "))))
         }),
@@ -361,14 +361,14 @@ fn gathered_list(call: &Call, is_distinct: bool) -> Result<ArrayRef> {
     )
 }
 
-/// Each value once, in order; NULL is greater than all.
-fn distinct_list(call: &Call, descends: bool) -> Result<ArrayRef> {
+/// Each value once, in order.
+fn distinct_list(call: &Call, descends: bool, nulls_first: bool) -> Result<ArrayRef> {
     let lists = list_of_texts(&call.arrays[0])?;
     call.texts(each1(lists, |items| {
         let key = |item: Option<String>| {
             let mut key = vec![];
             item.iter().for_each(|item| sort_key(item, &mut key));
-            (item.is_none(), key, item)
+            (item.is_none() == (descends == nulls_first), key, item)
         };
         let mut keyed: Vec<_> = items.into_iter().map(key).collect();
         keyed.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
@@ -380,16 +380,33 @@ fn distinct_list(call: &Call, descends: bool) -> Result<ArrayRef> {
     }))
 }
 
-fn gathered_object(call: &Call) -> Result<ArrayRef> {
-    let (keys, values) = (list_of_texts(&call.arrays[0])?, list_of_texts(&call.arrays[1])?);
+/// An argument's values as keys: as JSON has them, and in quotes.
+fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
+    let (key, ty) = (call.arrays[at].data_type(), SqlType::of_field(&call.fields[at]));
+    let is_document = matches!(ty, Some(SqlType::Json | SqlType::Jsonb | SqlType::Composite(_)));
+    if is_document || key.is_nested() && !is_range(key) {
+        return Err(sql_error(SqlError::new("22023", "key value must be scalar, not array, composite, or json")));
+    }
+    Ok(column(call, at)?.into_iter().map(|key| key.map(|key| if key.starts_with('"') { key } else { quoted(&key) })).collect())
+}
+
+fn member(call: &Call) -> Result<ArrayRef> {
+    call.texts(
+        keys(call, 0)?.into_iter().zip(call.text(1)).map(|(key, value)| Ok(key.zip(value).map(|(key, value)| format!("{key} : {value}")))),
+    )
+}
+
+/// With `is_distinct`, each member once; they come sorted. One without a key is NULL.
+fn gathered_object(call: &Call, is_distinct: bool) -> Result<ArrayRef> {
     made(
         call,
-        each2(keys, values, |keys, values| {
-            let members = keys.into_iter().zip(values).map(|(key, value)| {
-                let key = key.ok_or_else(|| SqlError::new("22023", "field name must not be null"))?;
-                Ok(format!("{} : {}", quoted(&key), value.unwrap_or_else(|| "null".into())))
-            });
-            Ok(Some(format!("{{ {} }}", members.collect::<std::result::Result<Vec<_>, SqlError>>()?.join(", "))))
+        each1(list_of_texts(&call.arrays[0])?, |members| {
+            let members: Option<Vec<String>> = members.into_iter().collect();
+            let mut members = members.ok_or_else(|| SqlError::new("22023", "field name must not be null"))?;
+            if is_distinct {
+                members.dedup();
+            }
+            Ok(Some(format!("{{ {} }}", members.join(", "))))
         }),
     )
 }

@@ -158,7 +158,10 @@ pub use moving_frames::over_frames;
 mod ordered_set_aggregates;
 mod variadic;
 pub use variadic::VARIADIC;
+mod distinct_rows;
+mod regression;
 mod variance;
+pub use regression::is_regression;
 
 /// The release of Postgres that Quire is like, as `server_version` tells it.
 pub const SERVER_VERSION: &str = "15.0";
@@ -182,6 +185,7 @@ impl Default for Functions {
             scalar: operators().into_iter().chain(named()).chain([version]).collect(),
             aggregate: variance::udafs()
                 .into_iter()
+                .chain(regression::udafs())
                 .chain(bits::aggregates())
                 .chain([every, array_agg::array_agg(), string_agg::string_agg(), sum().as_ref().clone()])
                 .collect(),

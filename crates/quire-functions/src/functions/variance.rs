@@ -9,6 +9,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
 
+use super::distinct_rows;
 use super::native::{is_decimal, is_float, is_int, no_function, sql_error};
 use crate::SqlError;
 use crate::values::exact::{Decimal, Exact as Number};
@@ -64,20 +65,21 @@ impl AggregateUDFImpl for Variance {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        if args.is_distinct {
-            return Err(sql_error(SqlError::unsupported(format!("{}(DISTINCT …)", self.name))));
-        }
         let (root, sample) = (self.root, self.sample);
-        Ok(match args.expr_fields[0].data_type() {
+        let of_all = match args.expr_fields[0].data_type() {
             DataType::Decimal128(_, scale) => {
                 Box::new(Exact { root, sample, scale: *scale, count: 0, sum: i256::ZERO, squares: i256::ZERO }) as Box<dyn Accumulator>
             }
             DataType::LargeBinary => Box::new(Long { root, sample, count: 0, sum: Number::ZERO, squares: Number::ZERO }),
             _ => Box::new(Floating { root, sample, count: 0.0, sum: 0.0, deviations: 0.0 }),
-        })
+        };
+        distinct_rows::accumulator(&args, of_all)
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        if let Some(fields) = distinct_rows::state_fields(&args) {
+            return Ok(fields);
+        }
         let field = |name: &str, ty| Field::new(format!("{}.{name}", args.name), ty, true).into();
         Ok(match args.input_fields[0].data_type() {
             DataType::Decimal128(_, _) => vec![

@@ -9,15 +9,14 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::functions_aggregate::regr::{regr_r2_udaf, regr_sxx_udaf, regr_syy_udaf};
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction, WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr};
-use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, WindowFunctionDefinition, lit, when};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, ExprSchemable, Operator, WindowFunctionDefinition, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{
-    self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, kindred, operator_call, over_frames,
-    sql_error, written_scale,
+    self, CAST, LISTED, STACKED, canonical, cast_scalar, common, enum_place, enum_value, is_exact, is_regression, kindred, operator_call,
+    over_frames, sql_error, written_scale,
 };
 use quire_types::SqlType;
 
@@ -39,21 +38,6 @@ use crate::values::{Home, MARKED_MIN};
 
 /// Aggregates whose result depends on the order of rows.
 pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value", "last_value", "nth_value"];
-
-/// Aggregates of two numbers in double precision.
-const OF_FLOATS: [&str; 11] = [
-    "corr",
-    "covar_pop",
-    "covar_samp",
-    "regr_avgx",
-    "regr_avgy",
-    "regr_intercept",
-    "regr_r2",
-    "regr_slope",
-    "regr_sxx",
-    "regr_sxy",
-    "regr_syy",
-];
 
 /// Our say in planning expressions; it comes before the planner's own.
 #[derive(Debug)]
@@ -165,17 +149,13 @@ impl ExprPlanner for PgOperators {
                 let count = aggregate(&raw, count_udaf(), raw.args.iter().map(counted).collect());
                 Ok(PlannerResult::Planned(self.average(&raw.args, |addend| aggregate(&raw, functions::sum(), vec![addend]), count)))
             }
-            (name, 2) if OF_FLOATS.contains(&name) => {
-                raw.args = raw.args.into_iter().map(|arg| operator_call("quire_float", vec![arg])).collect();
-                if name == "regr_r2" {
-                    return determination(|function| aggregate(&raw, function, raw.args.clone())).map(PlannerResult::Planned);
+            (name, 2) if is_regression(name) => {
+                raw.args = raw.args.into_iter().map(as_float).collect();
+                // DataFusion makes groups of the arguments of a DISTINCT that are all the same, and then wants there to be one.
+                if raw.distinct && raw.args[0] == raw.args[1] {
+                    raw.args[1] = raw.args[0].clone() + lit(0.0);
                 }
                 Ok(PlannerResult::Original(raw))
-            }
-            ("regr_count", _) => {
-                let args = raw.args.iter().map(|arg| operator_call("quire_float", vec![arg.clone()])).collect();
-                let count = aggregate(&raw, raw.func.clone(), args);
-                Ok(PlannerResult::Planned(Expr::Cast(Cast::new(Box::new(count), DataType::Int64))))
             }
             _ => Ok(PlannerResult::Original(raw)),
         }
@@ -195,13 +175,13 @@ impl ExprPlanner for PgOperators {
                 raw.func_def = WindowFunctionDefinition::AggregateUDF(over_frames(functions::sum()));
                 Ok(PlannerResult::Planned(self.average(&raw.args, |addend| window(&raw, raw.func_def.clone(), vec![addend]), count)))
             }
-            ("row_number" | "rank" | "dense_rank" | "regr_count", _) => {
+            ("row_number" | "rank" | "dense_rank", _) => {
                 let number = window(&raw, raw.func_def.clone(), raw.args.clone());
                 Ok(PlannerResult::Planned(Expr::Cast(Cast::new(Box::new(number), DataType::Int64))))
             }
-            ("regr_r2", 2) => {
-                let over = |function| window(&raw, WindowFunctionDefinition::AggregateUDF(over_frames(function)), raw.args.clone());
-                determination(over).map(PlannerResult::Planned)
+            (name, 2) if is_regression(name) => {
+                raw.args = raw.args.into_iter().map(as_float).collect();
+                Ok(PlannerResult::Original(raw))
             }
             ("ntile", _) => {
                 let number = window(&raw, raw.func_def.clone(), raw.args.clone());
@@ -267,10 +247,8 @@ fn aggregate(raw: &RawAggregateExpr, function: Arc<datafusion::logical_expr::Agg
     Expr::AggregateFunction(AggregateFunction::new_udf(function, args, raw.distinct, raw.filter.clone(), raw.order_by.clone(), treatment))
 }
 
-/// `regr_r2`, which is 1 where only the dependent value is the same in all rows; the planner's is NULL there.
-fn determination(of: impl Fn(Arc<datafusion::logical_expr::AggregateUDF>) -> Expr) -> Result<Expr> {
-    let is_level = of(regr_syy_udaf()).eq(lit(0.0)).and(of(regr_sxx_udaf()).not_eq(lit(0.0)));
-    when(is_level, lit(1.0)).otherwise(of(regr_r2_udaf()))
+fn as_float(value: Expr) -> Expr {
+    operator_call("quire_float", vec![value])
 }
 
 fn window(raw: &RawWindowExpr, fun: WindowFunctionDefinition, args: Vec<Expr>) -> Expr {

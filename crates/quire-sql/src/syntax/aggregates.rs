@@ -8,12 +8,14 @@ use quire_functions::functions;
 use quire_types::SqlType;
 
 use crate::SqlError;
+use crate::postgres::builtin_functions;
 use crate::syntax::ast;
 use crate::syntax::casts::{type_number, typed_cast};
 use crate::syntax::expressions::text_literal;
 use crate::syntax::hypothetical::{self, HYPOTHETICAL};
 use crate::syntax::identifiers::fold;
 use crate::syntax::mentioned_columns::names_column;
+use crate::syntax::outer_values::is_aggregate;
 use crate::syntax::user_calls::may_vary;
 
 /// Functions of windows only.
@@ -46,6 +48,24 @@ pub(crate) fn name_items(items: &mut [SelectItem]) {
     }
 }
 
+/// 42809 for `round(avg(x)) FILTER (WHERE …)` and its kind: the planner would call the function as if the clause were not there.
+pub(crate) fn check_clauses(expr: &Expr) -> Result<(), SqlError> {
+    let Expr::Function(call @ Function { args: FunctionArguments::List(list), over: None, .. }) = expr else { return Ok(()) };
+    let clauses = [
+        ("DISTINCT", list.duplicate_treatment == Some(DuplicateTreatment::Distinct)),
+        ("WITHIN GROUP", !call.within_group.is_empty()),
+        ("ORDER BY", has_order(list)),
+        ("FILTER", call.filter.is_some()),
+    ];
+    let Some((clause, _)) = clauses.into_iter().find(|(_, is_there)| *is_there) else { return Ok(()) };
+    match name_of(call)
+        .filter(|name| !is_aggregate(call) && builtin_functions::takes(name, list.args.len()) && !builtin_functions::kind(name).0)
+    {
+        Some(name) => Err(SqlError::new("42809", format!("{clause} specified, but {name} is not an aggregate function"))),
+        None => Ok(()),
+    }
+}
+
 pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
     let Expr::Function(call) = &mut *expr else { return Ok(()) };
     let Some(name) = name_of(call) else { return Ok(()) };
@@ -65,7 +85,7 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
             let message = format!("OVER specified, but {name} is not a window function nor an aggregate function");
             return Err(SqlError::new("42809", message));
         }
-        if !name.starts_with("json") {
+        if !name.starts_with("json") && !name.starts_with("range_") {
             return Ok(());
         }
     }
@@ -77,24 +97,23 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
         *expr = ordered(call, &name)?;
     } else if name == "json_agg" {
         let list = if take_distinct(call) { "quire_json_distinct" } else { "quire_json_list" };
-        let values = gathering(call, &[0], |value| ast::call("quire_json_item", vec![value]))?;
+        let values = gathering(call, 0, |value| ast::call("quire_json_item", vec![value]))?;
         *expr = ast::call(list, values);
     } else if name == "json_object_agg" {
-        let mut keys = gathering(call, &[0], |key| typed_cast(key, SqlType::Text))?;
-        keys.extend(gathering(call, &[1], |value| ast::call("to_json", vec![value]))?);
-        *expr = ast::call("quire_json_object", keys);
+        let object = if sorted_pairs(call) { "quire_json_distinct_object" } else { "quire_json_object" };
+        *expr = ast::call(object, members(call, "to_json")?);
     } else if name == "jsonb_agg" {
-        let list = if let Some(descends) = without_distinct(call) { distinct_list(descends) } else { "quire_jsonb_list" };
-        let values = gathering(call, &[0], |value| ast::call("to_jsonb", vec![value]))?;
+        let list = without_distinct(call).map_or("quire_jsonb_list", distinct_list);
+        let values = gathering(call, 0, |value| ast::call("to_jsonb", vec![value]))?;
         *expr = ast::call(list, values);
     } else if name == "jsonb_object_agg" {
-        let mut keys = gathering(call, &[0], |key| typed_cast(key, SqlType::Text))?;
-        keys.extend(gathering(call, &[1], |value| ast::call("to_jsonb", vec![value]))?);
-        *expr = ast::call("quire_jsonb_object", keys);
+        // Of the values of a key the last one stays.
+        sorted_pairs(call);
+        *expr = ast::call("quire_jsonb_object", members(call, "to_jsonb")?);
     } else if ["range_agg", "range_intersect_agg"].contains(&name.as_str()) {
         // What is there twice changes nothing.
         without_distinct(call);
-        *expr = ast::call(&format!("quire_{name}"), gathering(call, &[0], |value| value)?);
+        *expr = ast::call(&format!("quire_{name}"), gathering(call, 0, |value| value)?);
     } else if name == "string_agg"
         && let Some(joined) = in_order(call)?
     {
@@ -131,26 +150,56 @@ fn take_distinct(call: &mut Function) -> bool {
     list.duplicate_treatment.take() == Some(DuplicateTreatment::Distinct)
 }
 
-/// Lets `jsonb_agg(DISTINCT x)` gather all values: what they are in order by, and which are equal, is for them to say when they are there. Tells
-/// whether the greatest comes first.
-fn without_distinct(call: &mut Function) -> Option<bool> {
-    let FunctionArguments::List(list) = &mut call.args else { return None };
-    if list.duplicate_treatment != Some(DuplicateTreatment::Distinct) {
-        return None;
-    }
-    list.duplicate_treatment = None;
-    // With DISTINCT there is no order but that of the values.
-    let descends = |clause: &FunctionArgumentClause| match clause {
-        FunctionArgumentClause::OrderBy(order) => order.iter().any(|by| by.options.asc == Some(false)),
-        _ => false,
-    };
-    let is_descending = list.clauses.iter().any(descends);
-    list.clauses.retain(|clause| !matches!(clause, FunctionArgumentClause::OrderBy(_)));
-    Some(is_descending)
+/// The members of `json_object_agg(k, v)`, in one list: two would not have the same rows if FILTER or ORDER BY differed from call to call.
+fn members(call: &Function, to_json: &str) -> Result<Vec<Expr>, SqlError> {
+    let key = argument(call, 0)?.clone();
+    gathering(call, 1, |value| {
+        let value = ast::call("coalesce", vec![typed_cast(ast::call(to_json, vec![value]), SqlType::Text), text_literal("null")]);
+        ast::call("quire_json_member", vec![key, value])
+    })
 }
 
-fn distinct_list(descends: bool) -> &'static str {
-    if descends { "quire_jsonb_distinct_desc" } else { "quire_jsonb_distinct" }
+/// Lets `json_object_agg(DISTINCT k, v)` gather all pairs in their order, and tells whether it was DISTINCT.
+fn sorted_pairs(call: &mut Function) -> bool {
+    let is_distinct = take_distinct(call);
+    let (FunctionArguments::List(list), true) = (&mut call.args, is_distinct) else { return false };
+    let mut order = take_order(list);
+    for argument in &list.args {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument
+            && !matches!(value, Expr::Value(_))
+        {
+            order.push(ascending(value));
+        }
+    }
+    list.clauses.extend((!order.is_empty()).then_some(FunctionArgumentClause::OrderBy(order)));
+    true
+}
+
+fn take_order(list: &mut FunctionArgumentList) -> Vec<OrderByExpr> {
+    let orders = list.clauses.extract_if(.., |clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
+    orders.flat_map(|clause| if let FunctionArgumentClause::OrderBy(order) = clause { order } else { vec![] }).collect()
+}
+
+fn ascending(value: &Expr) -> OrderByExpr {
+    OrderByExpr { expr: value.clone(), options: OrderByOptions { asc: None, nulls_first: None }, with_fill: None }
+}
+
+/// Lets `jsonb_agg(DISTINCT x)` gather all values: what they are in order by, and which are equal, is for them to say when they are there. Tells
+/// in which direction; with DISTINCT there is no order but that of the values.
+fn without_distinct(call: &mut Function) -> Option<OrderByOptions> {
+    let is_distinct = take_distinct(call);
+    let (FunctionArguments::List(list), true) = (&mut call.args, is_distinct) else { return None };
+    Some(take_order(list).first().map_or(OrderByOptions { asc: None, nulls_first: None }, |by| by.options))
+}
+
+fn distinct_list(order: OrderByOptions) -> &'static str {
+    let descends = order.asc == Some(false);
+    match (descends, order.nulls_first.unwrap_or(descends)) {
+        (false, false) => "quire_jsonb_distinct_asc_nulls_last",
+        (false, true) => "quire_jsonb_distinct_asc_nulls_first",
+        (true, false) => "quire_jsonb_distinct_desc_nulls_last",
+        (true, true) => "quire_jsonb_distinct_desc_nulls_first",
+    }
 }
 
 /// PostgreSQL finds what is there twice by sorting, and gives what is left in that order.
@@ -160,9 +209,7 @@ fn order_distinct(call: &mut Function) {
         && !has_order(list)
         && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(value))) = list.args.first()
     {
-        let options = OrderByOptions { asc: None, nulls_first: None };
-        let order = OrderByExpr { expr: value.clone(), options, with_fill: None };
-        list.clauses.push(FunctionArgumentClause::OrderBy(vec![order]));
+        list.clauses.push(FunctionArgumentClause::OrderBy(vec![ascending(value)]));
     }
 }
 
@@ -177,7 +224,7 @@ fn in_order(call: &Function) -> Result<Option<Expr>, SqlError> {
     if is_constant && !has_order(list) {
         return Ok(None);
     }
-    let mut joined = gathering(call, &[0], |value| value)?;
+    let mut joined = gathering(call, 0, |value| value)?;
     if is_constant {
         // NULL between them is nothing between them.
         let is_null = matches!(between, Expr::Value(constant) if constant.value == Value::Null);
@@ -191,27 +238,28 @@ fn in_order(call: &Function) -> Result<Option<Expr>, SqlError> {
         joined.push(ast::call("coalesce", vec![between.clone(), text_literal("")]));
         return Ok(Some(ast::call("quire_joined", joined)));
     }
-    joined.extend(gathering(call, &[1], |between| between)?);
+    joined.extend(gathering(call, 1, |between| between)?);
     Ok(Some(ast::call("quire_joined", joined)))
 }
 
-/// `array_agg` in the place of an aggregate, of some of its arguments, with its FILTER, DISTINCT and ORDER BY.
-fn gathering(call: &Function, arguments: &[usize], of: impl Fn(Expr) -> Expr) -> Result<Vec<Expr>, SqlError> {
+fn argument(call: &Function, at: usize) -> Result<&Expr, SqlError> {
     let FunctionArguments::List(list) = &call.args else { return Err(SqlError::syntax("an aggregate needs arguments")) };
-    arguments
-        .iter()
-        .map(|i| {
-            let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(value))) = list.args.get(*i) else {
-                return Err(SqlError::new("42883", format!("function {} does not exist with such arguments", call.name)));
-            };
-            let mut array = call.clone();
-            array.name = ObjectName::from(vec![Ident::new("array_agg")]);
-            if let FunctionArguments::List(list) = &mut array.args {
-                list.args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(of(value.clone())))];
-            }
-            Ok(Expr::Function(array))
-        })
-        .collect()
+    match list.args.get(at) {
+        Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(value))) => Ok(value),
+        _ => Err(SqlError::new("42883", format!("function {} does not exist with such arguments", call.name))),
+    }
+}
+
+/// `array_agg` in the place of an aggregate, of what is made of one of its arguments, with its FILTER, DISTINCT and ORDER BY; as the first
+/// argument of a call.
+fn gathering(call: &Function, at: usize, of: impl FnOnce(Expr) -> Expr) -> Result<Vec<Expr>, SqlError> {
+    let value = of(argument(call, at)?.clone());
+    let mut array = call.clone();
+    array.name = ObjectName::from(vec![Ident::new("array_agg")]);
+    if let FunctionArguments::List(list) = &mut array.args {
+        list.args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(value))];
+    }
+    Ok(vec![Expr::Function(array)])
 }
 
 /// `percentile_disc(f) WITHIN GROUP (ORDER BY x)`

@@ -265,6 +265,16 @@ pub(crate) fn row_items(expr: &Expr) -> Option<Vec<Expr>> {
     }
 }
 
+/// `(a, b) BETWEEN (1, 1) AND (5, 5)` as its two comparisons, which are NULL where an item that decides is.
+pub(super) fn rows_between(expr: &mut Expr) {
+    let Expr::Between { expr: row, negated, low, high } = expr else { return };
+    if row_items(row).is_some() && !may_vary(row) {
+        let compared = |op, end: &mut Expr| expressions::binary(row.as_ref().clone(), op, expressions::taken(end));
+        let within = expressions::nested(expressions::both(compared(BinaryOperator::GtEq, low), compared(BinaryOperator::LtEq, high)));
+        *expr = if *negated { expressions::not(within) } else { within };
+    }
+}
+
 /// Two rows of as many items, compared.
 pub(super) fn compared_items(one: Vec<Expr>, op: &BinaryOperator, other: Vec<Expr>) -> Expr {
     let joined_by = match op {

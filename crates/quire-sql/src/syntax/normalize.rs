@@ -161,6 +161,7 @@ impl VisitorMut for Rewriter {
         if let Expr::BinaryOp { op, .. } = expr {
             operator_forms::unqualify(op);
         }
+        function_forms::rows_between(expr);
         balance(expr);
         match expr {
             // There a set operation gets its types before anything is planned by them.
@@ -430,6 +431,7 @@ fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
         Expr::UnaryOp { op: UnaryOperator::Not, expr: condition } => truth(condition),
         _ => {}
     }
+    aggregates::check_clauses(expr)?;
     row_beside_rows(expr);
     clock_with_precision(expr);
     function_forms::rewrite(expr)?;
