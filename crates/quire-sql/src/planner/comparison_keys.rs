@@ -11,7 +11,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::functions_aggregate::min_max::min_udaf;
-use datafusion::logical_expr::expr::{FieldMetadata, InList, ScalarFunction};
+use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, lit, when};
@@ -100,6 +100,15 @@ fn key(expr: Expr, ty: SqlType) -> Result<Expr> {
         }
         _ => Ok(compared_key(of_type(expr, ty.field("", true)), ty)),
     }
+}
+
+/// `x IN (SELECT …)` by keys, for who compares the two sides without a join.
+pub(super) fn among_keys(within: InSubquery) -> Result<InSubquery> {
+    let rows = &within.subquery.subquery;
+    let keyed = rows.schema().iter().next().and_then(|column| Some((column, SqlType::of_field(column.1).filter(|ty| ty.has_keys())?)));
+    let Some((column, ty)) = keyed else { return Ok(within) };
+    let keys = LogicalPlanBuilder::from(rows.clone()).project([compared_key(Expr::from(column), ty).alias(KEY)])?.build()?;
+    Ok(InSubquery { subquery: within.subquery.with_plan(Arc::new(keys)), expr: Box::new(key(*within.expr, ty)?), negated: within.negated })
 }
 
 /// The node with its comparisons.

@@ -33,8 +33,8 @@ use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewri
 use crate::planner::outer_references::{further_out, outer_references};
 use crate::planner::subquery_call::{Kind, call, runs_subquery};
 use crate::planner::{
-    chosen_subqueries, compared_constants, constant_types, float_casts, infinite_parts, interval_keys, joins_by_row, nested_calls,
-    not_decorrelated, refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
+    chosen_subqueries, compared_constants, comparison_keys, constant_types, float_casts, infinite_parts, interval_keys, joins_by_row,
+    nested_calls, not_decorrelated, refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
     window_distances, window_keys,
 };
 
@@ -400,7 +400,8 @@ pub(crate) fn as_call(expr: Expr, state: &State) -> Result<Transformed<Expr>> {
             Transformed::yes(call(Kind::Value, &subquery, None, state)?)
         }
         Expr::Exists(Exists { subquery, negated }) => Transformed::yes(call(Kind::Exists { negated }, &subquery, None, state)?),
-        Expr::InSubquery(InSubquery { subquery, negated, expr }) => {
+        Expr::InSubquery(within) => {
+            let InSubquery { subquery, negated, expr } = comparison_keys::among_keys(within)?;
             Transformed::yes(call(Kind::In { negated }, &subquery, Some(*expr), state)?)
         }
         Expr::Case(case) => chosen_subqueries::in_case(case)?,

@@ -100,18 +100,22 @@ impl SubqueryPlans {
         if !self.plans_each_run()
             && let Some(Some(open)) = &mut self.operators
         {
-            let operators = open.for_run(outer, session)?;
-            match read(operators.clone()).await {
-                // Some functions take only a constant. An error of the subquery's own comes again.
-                Err(error) if self.is_same_each_time && cancel::check().is_ok() => {
-                    tracing::debug!(%error, "a subquery's run is planned for its values");
-                    self.operators = Some(None);
-                }
-                rows => {
-                    self.open.add(&operators);
-                    return rows;
-                }
+            let error = match open.for_run(outer, session) {
+                Ok(operators) => match read(operators.clone()).await {
+                    // Some functions take only a constant. An error of the subquery's own comes again.
+                    Err(error) if self.is_same_each_time => error,
+                    rows => {
+                        self.open.add(&operators);
+                        return rows;
+                    }
+                },
+                Err(error) => error,
+            };
+            if cancel::check().is_err() {
+                return Err(error);
             }
+            tracing::debug!(%error, "a subquery is planned for each run from now on");
+            self.operators = Some(None);
         }
         let operators = Box::pin(self.planned_operators(session, outer)).await?;
         let rows = read(operators.clone()).await;
