@@ -1,7 +1,7 @@
 //! How a correlated subquery comes to its rows for one row around it.
 //!
-//! Its first runs are planned with their values for constants. Then there are operators for any values (`subquery_operators`), which save a
-//! run half a millisecond and more. They are used unless they read many more rows, as PostgreSQL chooses between custom and generic plans.
+//! Its first runs are planned with their values for constants. Then there are operators for any values (`subquery_operators`), which spare a
+//! run its planning. They are used unless they read many more rows, as PostgreSQL chooses between custom and generic plans.
 
 use std::collections::HashMap;
 use std::sync::Arc;
