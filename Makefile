@@ -28,13 +28,17 @@ endif
 # Where rustup puts cargo, also when `make setup` has only just called it.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
+# Tests are compiled by clippy. By its name alone: a path would go into the program's symbols, and be another in each clone.
+export PATH := $(PATH):$(CURDIR)/scripts
+export RUSTC_WORKSPACE_WRAPPER := compile-ours.sh
+
 # One profile and, by --workspace, one set of features everywhere: whatever is built twice is built in vain.
 LOCKED := $(if $(filter true,$(CI)),--locked)
 BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build packages tests docs chaos upgrade sim random-queries clients fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos upgrade sim random-queries clients fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -63,7 +67,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python clippy deny build packages tests ## all checks: what CI runs
+test: setup-tests fmt python deny build warnings packages tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -73,7 +77,7 @@ fmt:
 python:
 	@$(TIMED) python scripts/lint-python.sh
 
-clippy: checkout rocksdb
+clippy: checkout rocksdb ## the lints alone, while editing: quicker than a build, once it has checked the libraries
 	@$(TIMED) clippy cargo clippy $(BUILD) --all-targets -- -D warnings
 
 # Not advisories: they come from a database on the network, which changes without a commit.
@@ -83,6 +87,10 @@ deny:
 
 build: checkout rocksdb
 	@$(TIMED) build cargo build $(BUILD) --all-targets
+
+# Of clippy and rustc, which the build has run.
+warnings: checkout rocksdb
+	@$(TIMED) clippy scripts/warnings.sh $(BUILD) --all-targets
 
 # Of what was built last.
 packages:

@@ -439,6 +439,18 @@ fn what_is_simulated_leaves_nothing_to_the_machine() -> Result<()> {
     none(&breaches)
 }
 
+/// Clippy reads a crate when it compiles its tests: `scripts/compile-ours.sh`.
+#[test]
+fn no_code_is_left_out_of_a_crates_tests() -> Result<()> {
+    let mut breaches = Vec::new();
+    for (path, text) in files()?.into_iter().filter(|(path, _)| path.starts_with("crates/")) {
+        let hides = |line: &str| line.contains("not(test") || path.ends_with("Cargo.toml") && line.starts_with("test = false");
+        breaches
+            .extend(code(&text).filter(|(_, line)| hides(line)).map(|(number, _)| format!("{path}:{number}: clippy would not read it")));
+    }
+    none(&breaches)
+}
+
 #[test]
 fn lines_have_no_tabs_before_and_no_blanks_after_them() -> Result<()> {
     let mut breaches = Vec::new();

@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# compile-ours.sh RUSTC ARGUMENTS…: how cargo compiles a target of this workspace when make calls it (RUSTC_WORKSPACE_WRAPPER).
+#
+# What ships is rustc's. All the rest is compiled by clippy, which is rustc with more lints. A crate's tests hold all its code, so each line is
+# linted, and the libraries need not be checked once for `cargo clippy` and then compiled. `make warnings` fails if something was said.
+set -euo pipefail
+
+case " $* " in
+# Its simulation tries as many seeds as it has time for.
+*" --crate-name quire_storage "*" --test "*) exec clippy-driver "$@" ;;
+# To optimize a crate for its unit tests takes far longer than they run.
+*" crates/"*" --test "*) exec clippy-driver "$@" -C opt-level=0 ;;
+*" tests/"* | *" crates/"*"/examples/"* | *" --crate-name build_script_build "*) exec clippy-driver "$@" ;;
+*) exec "$@" ;;
+esac
