@@ -14,6 +14,7 @@ use futures::future::{BoxFuture, FutureExt};
 use quire_kit::cancel;
 use quire_optimizer::contains_node;
 
+use crate::planner::constant_types;
 use crate::planner::many_runs::ROWS_PER_RUN;
 use crate::planner::open_values::open;
 use crate::planner::outer_references::substituted;
@@ -69,7 +70,8 @@ impl Tally {
 impl SubqueryPlans {
     /// With `any_row` one row of a run is enough.
     pub(super) fn new(subquery: &LogicalPlan, columns: &[Column], any_row: bool, state: &State) -> Result<SubqueryPlans> {
-        let plan = LogicalPlanBuilder::from(subquery.clone());
+        // While the values are still columns: as literals they would give some expressions another type than the call has.
+        let plan = LogicalPlanBuilder::from(constant_types::apply(subquery.clone())?);
         // At SERIALIZABLE a scan says what it reads when it is planned.
         let is_certified = |node: &LogicalPlan| {
             Ok(matches!(node, LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.reads.is_some())))
