@@ -244,7 +244,7 @@ impl Choosing {
 
 /// Whether values of a type that are equal may differ, or have another order than Arrow has for them.
 fn has_own_order(ty: &DataType) -> bool {
-    has_twins(ty) || matches!(ty, DataType::Interval(_) | DataType::List(_))
+    has_twins(ty) || matches!(ty, DataType::Interval(_) | DataType::List(_) | DataType::Struct(_))
 }
 
 /// What compares as the values do.

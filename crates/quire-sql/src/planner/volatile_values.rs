@@ -182,39 +182,39 @@ fn with_own_columns(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         LogicalPlan::Window(window) if window.window_expr.iter().any(|expr| keys_of(expr).any(varies)) => {
             over_columns(window).map(Transformed::yes)
         }
-        LogicalPlan::Aggregate(groups) if !averaged(&groups.aggr_expr).is_empty() => {
-            let mut own = Own::default();
-            let shared: Vec<(Expr, Expr)> =
-                averaged(&groups.aggr_expr).into_iter().map(|value| (value.clone(), own.column(value.clone()))).collect();
-            let names = NamePreserver::new_for_projection();
-            let read = |expr: Expr| {
-                let name = names.save(&expr);
-                let read = expr.transform_down(|part| {
-                    Ok(shared
-                        .iter()
-                        .find(|(value, _)| *value == part)
-                        .map_or(Transformed::no(part), |(_, own)| Transformed::yes(own.clone())))
-                })?;
-                Ok(name.restore(read.data))
-            };
-            let aggregates = groups.aggr_expr.into_iter().map(read).collect::<Result<_>>()?;
-            let rows = Arc::new(own.above(groups.input)?.build()?);
-            Ok(Transformed::yes(LogicalPlan::Aggregate(Aggregate::try_new(rows, groups.group_expr, aggregates)?)))
-        }
+        LogicalPlan::Aggregate(groups) if !averaged(&groups.aggr_expr).is_empty() => of_columns(groups).map(Transformed::yes),
         other => Ok(Transformed::no(other)),
     }
 }
 
-/// Such values that a count and a sum both have, as their argument or filter.
-fn averaged(aggregates: &[Expr]) -> Vec<&Expr> {
+/// The sum and the count of an average read the same values.
+fn of_columns(groups: Aggregate) -> Result<LogicalPlan> {
+    let (names, mut own) = (NamePreserver::new_for_projection(), Own::default());
+    let shared: Vec<_> = averaged(&groups.aggr_expr).into_iter().map(|(count, value)| (count, value, own.column(value.clone()))).collect();
+    let read = |expr: &Expr| {
+        let filter = function(expr).map(|function| &function.params.filter);
+        let column = |part: &Expr| {
+            shared.iter().find(|(count, value, _)| Some(&count.filter) == filter && *value == part).map(|(.., own)| own.clone())
+        };
+        let read = expr.clone().transform_down(|part| Ok(column(&part).map_or(Transformed::no(part), Transformed::yes)))?;
+        Ok(names.save(expr).restore(read.data))
+    };
+    let aggregates = groups.aggr_expr.iter().map(read).collect::<Result<_>>()?;
+    let rows = Arc::new(own.above(groups.input)?.build()?);
+    Aggregate::try_new(rows, groups.group_expr, aggregates).map(LogicalPlan::Aggregate)
+}
+
+/// Such values that a count and a sum both have, as their argument or filter, each with its count. Aggregates that are written apart have
+/// different filters: `syntax::repeated_aggregates`.
+fn averaged(aggregates: &[Expr]) -> Vec<(&AggregateFunctionParams, &Expr)> {
     let called = |name: &'static str| {
         aggregates.iter().filter_map(function).filter(move |function| function.func.name() == name).map(|function| &function.params)
     };
     let has = |sum: &AggregateFunctionParams, value: &Expr| {
         sum.args.iter().chain(sum.filter.as_deref()).any(|given| given.exists(|part| Ok(part == value)).unwrap_or(false))
     };
-    let counted = called("count").flat_map(|count| count.args.iter().chain(count.filter.as_deref()));
-    counted.filter(|value| varies(value) && called("sum").any(|sum| has(sum, value))).collect()
+    let counted = called("count").flat_map(|count| count.args.iter().chain(count.filter.as_deref()).map(move |value| (count, value)));
+    counted.filter(|(count, value)| varies(value) && called("sum").any(|sum| sum.filter == count.filter && has(sum, value))).collect()
 }
 
 fn by_columns(sort: Sort) -> Result<LogicalPlan> {
@@ -246,7 +246,7 @@ fn keys_of(expr: &Expr) -> impl Iterator<Item = &Expr> {
     params.into_iter().flat_map(|params| params.partition_by.iter().chain(params.order_by.iter().map(|sorted| &sorted.expr)))
 }
 
-/// Rows are sorted for a window, and then asked for its keys again.
+/// Rows are sorted for a window, and then asked for its keys again. Its functions have the same keys.
 fn over_columns(window: Window) -> Result<LogicalPlan> {
     let columns: Vec<Expr> = window.schema.columns().into_iter().map(Expr::Column).collect();
     let (names, mut own) = (NamePreserver::new_for_projection(), Own::default());
@@ -255,7 +255,7 @@ fn over_columns(window: Window) -> Result<LogicalPlan> {
         let Expr::WindowFunction(mut function) = expr.clone().unalias() else { return expr };
         let params = &mut function.params;
         let keys = params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|sorted| &mut sorted.expr));
-        keys.filter(|key| varies(key)).for_each(|key| *key = own.column(std::mem::take(key)));
+        keys.filter(|key| varies(key)).for_each(|key| *key = own.shared_column(std::mem::take(key)));
         name.restore(Expr::WindowFunction(function))
     });
     let functions: Vec<Expr> = functions.collect();
@@ -289,6 +289,14 @@ impl Own {
         let name = format!("{NAMED}{}", self.exprs.len());
         self.exprs.push(expr.alias(name.as_str()));
         Expr::Column(Column::new_unqualified(name))
+    }
+
+    /// One for all that read alike.
+    fn shared_column(&mut self, expr: Expr) -> Expr {
+        match self.exprs.iter().find(|own| matches!(own, Expr::Alias(own) if *own.expr == expr)) {
+            Some(Expr::Alias(own)) => Expr::Column(Column::new_unqualified(&own.name)),
+            _ => self.column(expr),
+        }
     }
 
     /// The expression with columns for what it would be asked for twice.

@@ -250,10 +250,11 @@ pub(crate) fn distinct_rows(expr: &mut Expr) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The items of `(a, b)` or `ROW (a, b)`.
+/// The items of `(a, b)` or `ROW (a, b)`, in any number of parentheses.
 pub(crate) fn row_items(expr: &Expr) -> Option<Vec<Expr>> {
     match expr {
         Expr::Tuple(items) => Some(items.clone()),
+        Expr::Nested(inner) => row_items(inner),
         Expr::Function(Function { name, args: FunctionArguments::List(list), over: None, .. }) if is_row(name) => {
             let item = |argument: &FunctionArg| match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(item)) => Some(item.clone()),

@@ -60,6 +60,7 @@ pub(crate) mod queries;
 mod quoted_counts;
 pub(crate) mod reader;
 pub(crate) mod recursive_cte;
+pub(crate) mod repeated_aggregates;
 pub(crate) mod respelled;
 pub(crate) mod routine_parser;
 pub(crate) mod routines;

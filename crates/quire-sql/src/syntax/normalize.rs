@@ -30,7 +30,7 @@ use crate::syntax::type_operators::{AVERAGED, CHOSEN, SUMMED, type_items};
 use crate::syntax::{
     aggregates, array_forms, filtered_arguments, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows,
     names_beside_rows, operator_forms, outer_columns, outer_values, quantified_subqueries, queries, quoted_counts, recursive_cte,
-    session_calls, set_returning, shadowed_ctes, subquery_keys, user_calls, values_types,
+    repeated_aggregates, session_calls, set_returning, shadowed_ctes, subquery_keys, user_calls, values_types,
 };
 use crate::values::Home;
 
@@ -46,8 +46,9 @@ const SHIFTING: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_va
 
 /// Brings a statement or an expression to what the planner knows.
 ///
-/// `typed_values` is off for the rows of an INSERT, whose types are the table's.
+/// `typed_values` is off for an INSERT's own rows, whose types are the table's.
 pub(crate) fn rewrite(tree: &mut impl VisitMut, typed_values: bool) -> Result<(), SqlError> {
+    repeated_aggregates::tell_apart(tree);
     let mut rewriter = Rewriter { typed_values, relations: vec![], ctes: vec![], within: 0, needs_operators: false, calls_users: false };
     if let ControlFlow::Break(error) = tree.visit(&mut rewriter) {
         return Err(error);
@@ -194,18 +195,19 @@ impl VisitorMut for Rewriter {
 
 impl Rewriter {
     fn body(&self, body: &mut SetExpr) -> Result<(), SqlError> {
+        let typed_values = self.typed_values || self.ctes.len() > 1;
         match body {
             SetExpr::Select(select) => self.select(select),
             SetExpr::Values(values)
                 if values.rows.iter().flat_map(|row| row.iter()).any(|item| !matches!(item, Expr::Value(_)) && has_subquery(item))
-                    || self.typed_values && values_types::may_be_mixed(values) =>
+                    || typed_values && values_types::may_be_mixed(values) =>
             {
                 *body = rows_as_selects(values);
                 self.body(body)
             }
             SetExpr::Values(values) => {
                 values_types::arrays_without_notes(values);
-                if self.typed_values {
+                if typed_values {
                     values_types::agree(values);
                     values.rows.iter_mut().flat_map(|row| row.iter_mut()).for_each(type_number);
                 }
