@@ -144,6 +144,7 @@ files! {
     select_aggregates,
     select_ambiguous_names,
     select_basics,
+    select_bracketed_namesakes,
     select_chosen_rows,
     select_common_types,
     select_computed_counts,

@@ -11,6 +11,7 @@ pub(crate) mod array_subqueries;
 pub(crate) mod ast;
 pub(crate) mod balanced_conditions;
 pub(crate) mod bound_parameters;
+pub(crate) mod bracketed_namesakes;
 pub(crate) mod casts;
 pub(crate) mod catalog_queries;
 pub(crate) mod collations;

@@ -28,9 +28,10 @@ use crate::syntax::sorted_namesakes;
 use crate::syntax::type_names::{domain_of, second_digits, sql_type};
 use crate::syntax::type_operators::{AVERAGED, CHOSEN, SUMMED, type_items};
 use crate::syntax::{
-    aggregates, array_forms, filtered_arguments, function_forms, grouping, interval_fields, lateral_joins, lead_defaults, named_windows,
-    names_beside_rows, operator_forms, outer_columns, outer_values, quantified_subqueries, queries, quoted_counts, recursive_cte,
-    repeated_aggregates, session_calls, set_returning, shadowed_ctes, subquery_keys, user_calls, values_types,
+    aggregates, array_forms, bracketed_namesakes, filtered_arguments, function_forms, grouping, interval_fields, lateral_joins,
+    lead_defaults, named_windows, names_beside_rows, operator_forms, outer_columns, outer_values, quantified_subqueries, queries,
+    quoted_counts, recursive_cte, repeated_aggregates, session_calls, set_returning, shadowed_ctes, subquery_keys, user_calls,
+    values_types,
 };
 use crate::values::Home;
 
@@ -95,6 +96,7 @@ impl VisitorMut for Rewriter {
         grouping::name_sorted_items(query);
         // Before their expressions change.
         subquery_keys::name_apart(query);
+        bracketed_namesakes::name_apart(query);
         names_beside_rows::tell_apart(query);
         for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
             name_derived(&mut cte.query);
@@ -226,6 +228,7 @@ impl Rewriter {
                     if let SetExpr::Select(select) = side.as_mut() {
                         outer_values::lift_aggregates_in(select);
                         subquery_keys::name_apart_in(select);
+                        bracketed_namesakes::name_apart_in(select, None);
                     }
                 }
                 column_names::name_computed(right);

@@ -62,22 +62,28 @@ struct Walk {
 
 impl Walk {
     fn over(&mut self, select: &mut Select, order: &mut impl VisitMut) {
-        let Select { projection, having, group_by, distinct, named_window, .. } = select;
-        let mut keys: Vec<&mut Expr> = having.iter_mut().collect();
-        if let GroupByExpr::Expressions(grouped, _) = group_by {
-            keys.extend(grouped);
-        }
-        if let Some(Distinct::On(distinct)) = distinct {
-            keys.extend(distinct);
-        }
-        for NamedWindowDefinition(_, window) in named_window {
-            if let NamedWindowExpr::WindowSpec(spec) = window {
-                keys.extend(spec.partition_by.iter_mut().chain(spec.order_by.iter_mut().map(|sorted| &mut sorted.expr)));
-            }
-        }
+        let (keys, projection) = keys_and_items(select);
         let _: ControlFlow<()> = keys.into_iter().try_for_each(|key| key.visit(self));
         let _: [ControlFlow<()>; 2] = [projection.visit(self), order.visit(self)];
     }
+}
+
+/// What may name a select's groups: HAVING with the keys of groups, DISTINCT and windows; and its list.
+pub(super) fn keys_and_items(select: &mut Select) -> (Vec<&mut Expr>, &mut Vec<SelectItem>) {
+    let Select { projection, having, group_by, distinct, named_window, .. } = select;
+    let mut keys: Vec<&mut Expr> = having.iter_mut().collect();
+    if let GroupByExpr::Expressions(grouped, _) = group_by {
+        keys.extend(grouped);
+    }
+    if let Some(Distinct::On(distinct)) = distinct {
+        keys.extend(distinct);
+    }
+    for NamedWindowDefinition(_, window) in named_window {
+        if let NamedWindowExpr::WindowSpec(spec) = window {
+            keys.extend(spec.partition_by.iter_mut().chain(spec.order_by.iter_mut().map(|sorted| &mut sorted.expr)));
+        }
+    }
+    (keys, projection)
 }
 
 fn may_gather(expr: &Expr) -> bool {
