@@ -176,6 +176,7 @@ fn without_parentheses(value: Expr) -> Expr {
 fn row_values(value: Expr) -> Result<Vec<Expr>, SqlError> {
     match value {
         Expr::Tuple(values) => Ok(values),
+        Expr::Nested(inner) => row_values(*inner),
         Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) if is_row(&name) => {
             let argument = |argument| match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Ok(value),

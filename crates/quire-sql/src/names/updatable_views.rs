@@ -20,6 +20,7 @@ use crate::names::materialized_views::{query_of, relation_of};
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::view_references::written;
 use crate::postgres::builtin_functions;
+use crate::syntax::ast::without_parentheses;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::user_calls::called;
 
@@ -91,13 +92,6 @@ impl PlainView {
             names.iter().position(|name| *name == fold(column))
         };
         self.items.iter().map(|item| place(without_parentheses(item))).collect()
-    }
-}
-
-fn without_parentheses(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Nested(inner) => without_parentheses(inner),
-        expr => expr,
     }
 }
 

@@ -8,7 +8,7 @@ use quire_walk::{Visit, visit_expressions};
 
 use crate::SqlError;
 use crate::syntax::ambiguous_names::is_same;
-use crate::syntax::ast::{call, number};
+use crate::syntax::ast::{call, number, without_parentheses};
 use crate::syntax::casts::integer_literal;
 use crate::syntax::column_names::{is_column, item_name, marked, parts};
 use crate::syntax::expressions::{binary, both, case, nested, taken};
@@ -159,9 +159,9 @@ pub(crate) fn of_groups(select: &mut Select) -> Result<(), SqlError> {
         grouping_sets::rolled_up_once(key);
         without_signs(key)?;
     }
-    let flat = |key: Expr| match key {
-        Expr::Tuple(parts) if !parts.is_empty() => parts,
-        key => vec![key],
+    let flat = |key: Expr| match without_parentheses(&key) {
+        Expr::Tuple(parts) if !parts.is_empty() => parts.clone(),
+        _ => vec![key],
     };
     *keys = std::mem::take(keys).into_iter().flat_map(flat).collect();
     grouping_sets::without_empty(keys);

@@ -16,7 +16,7 @@ use quire_types::SqlType;
 use quire_walk::VisitMut;
 
 use crate::SqlError;
-use crate::syntax::ast::{call, has_subquery, number};
+use crate::syntax::ast::{call, has_subquery, number, without_parentheses};
 use crate::syntax::balanced_conditions::balance;
 use crate::syntax::casts::{cast_parts, cast_to, integer_literal, type_number, typed_cast};
 use crate::syntax::column_names::{self, name_apart, name_derived};
@@ -645,6 +645,7 @@ fn frame_offsets(spec: &mut WindowSpec) -> Result<(), SqlError> {
     for (bound, which) in std::iter::once((&mut frame.start_bound, "starting")).chain(frame.end_bound.iter_mut().map(|end| (end, "ending")))
     {
         let (WindowFrameBound::Preceding(Some(offset)) | WindowFrameBound::Following(Some(offset))) = bound else { continue };
+        **offset = without_parentheses(offset).clone();
         let Some((value, ty)) = cast_constant(offset) else { continue };
         let text = match &value.value {
             Value::Null => return Err(SqlError::new("22004", format!("frame {which} offset must not be null"))),
@@ -671,13 +672,6 @@ fn cast_constant(expr: &Expr) -> Option<(&ValueWithSpan, Option<SqlType>)> {
     match without_parentheses(inner) {
         Expr::Value(value) => Some((value, ty)),
         inner => cast_constant(inner).map(|(value, _)| (value, ty)),
-    }
-}
-
-fn without_parentheses(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Nested(inner) => without_parentheses(inner),
-        other => other,
     }
 }
 

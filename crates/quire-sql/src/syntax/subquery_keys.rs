@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 use quire_functions::functions;
 use quire_walk::{VisitMut, visit_expressions};
 
+use crate::syntax::ast::without_parentheses;
 use crate::syntax::expressions::{both, case, is_not_null, nested, quoted, taken, text_literal};
 use crate::syntax::grouping::meant;
 use crate::syntax::identifiers::fold;
@@ -33,15 +34,11 @@ fn apart(select: &mut Select, order: &mut impl VisitMut) {
     let mut walk = Walk::default();
     walk.over(select, order);
     let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
-    let is_key = |key: &Expr| matches!(unnested(meant(key, &select.projection)), Expr::Subquery(_));
+    let is_key = |key: &Expr| matches!(without_parentheses(meant(key, &select.projection)), Expr::Subquery(_));
     let has_several = walk.found.len() > 1 && (walk.is_gathered || !keys.is_empty());
     if has_several || keys.iter().any(is_key) {
         Walk { names: Some(walk.is_gathered), ..Walk::default() }.over(select, order);
     }
-}
-
-fn unnested(expr: &Expr) -> &Expr {
-    if let Expr::Nested(inner) = expr { unnested(inner) } else { expr }
 }
 
 /// Looks at the subqueries of one select, not at those within them.
