@@ -30,8 +30,10 @@ struct Mentions {
     count: i64,
     /// The number of each, as it is written.
     first: HashMap<Function, i64>,
-    /// Whether one that has been there is meant again: in ORDER BY, and with DISTINCT ON.
+    /// Whether one that has been there is meant again, as in ORDER BY.
     are_keys: bool,
+    /// With DISTINCT they stay as they are: the planner has to find the keys among the results, however they are spelled.
+    is_distinct: bool,
 }
 
 impl Mentions {
@@ -57,7 +59,8 @@ impl VisitorMut for Queries {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         if let Some(mentions) = self.0.last_mut() {
-            *mentions = Mentions { are_keys: matches!(select.distinct, Some(Distinct::On(_))), ..Mentions::default() };
+            *mentions =
+                Mentions { is_distinct: matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))), ..Mentions::default() };
         }
         ControlFlow::Continue(())
     }
@@ -72,6 +75,7 @@ impl VisitorMut for Queries {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         let is_volatile = matches!(&*expr, Expr::Function(call) if takes_filter(call) && may_vary(expr));
         if let (true, Expr::Function(call), Some(mentions)) = (is_volatile, expr, self.0.last_mut())
+            && !mentions.is_distinct
             && let own @ 2.. = mentions.number(call)
         {
             let holds = equal(number(own), number(own));
