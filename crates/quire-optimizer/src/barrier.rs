@@ -2,7 +2,7 @@
 //!
 //! DataFusion 55 finds the column of a filter that it pushes into an operator by its name. A join of a table with itself has two columns of
 //! one name, and gets filters meant for the second on the first: rows are lost. While filters are pushed down, such an operator stands behind
-//! a barrier that lets none through.
+//! a barrier that lets none through. So does a join, filter or scan that has taken up a LIMIT: it would let one pass, and then count other rows.
 //!
 //! It also moves a sort below an OFFSET, and forgets the OFFSET when it limits a sort to what is read of it: so while it decides what is sorted,
 //! there is a barrier before each OFFSET. And it leaves out the sort of an OFFSET whose rows lose the sorted column on their way: so what sorts
@@ -49,7 +49,7 @@ pub(crate) struct RemoveBarriers;
 
 impl PhysicalOptimizerRule for RaiseBarriers {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        raised(plan, confuses_filters)
+        raised(plan, |node| confuses_filters(node) || has_taken_up_a_limit(node))
     }
 
     fn name(&self) -> &str {
@@ -175,6 +175,11 @@ pub(crate) fn removed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionP
         Ok(input.map_or_else(|| Transformed::no(node), Transformed::yes))
     });
     Ok(removed?.data)
+}
+
+/// Limits themselves, and sorts and merges that have one, stop filters.
+fn has_taken_up_a_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.fetch().is_some() && (!can_limit(node) || node.is::<CoalescePartitionsExec>())
 }
 
 /// Whether a filter that is pushed into the operator, or through it, may be applied to a column of the same name.
