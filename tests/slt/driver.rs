@@ -28,13 +28,6 @@ impl Class {
     }
 }
 
-/// Whether it may be asked again, and is likely to tell the same. One that calls a function that writes says `/* writes */`.
-fn reads_only(sql: &str) -> bool {
-    const WRITES: [&str; 9] = ["/* writes */", "nextval", "setval", "lastval", "insert ", "update ", "delete ", "merge ", "random"];
-    let sql = sql.trim_start().to_lowercase();
-    (sql.starts_with("select") || sql.starts_with("with")) && !WRITES.iter().any(|word| sql.contains(word))
-}
-
 /// A session for sqllogictest.
 pub(crate) struct Driver {
     pub(crate) session: Session,
@@ -50,17 +43,7 @@ impl AsyncDB for Driver {
         if let Some((command, sql)) = sql.strip_prefix('\\').and_then(|s| s.split_once(char::is_whitespace)) {
             return self.command(command, sql.trim()).await;
         }
-        let mut answer = self.session.run(self.protocol, sql).await?;
-        // The third time it runs by a plan that was kept the second time, and must not tell anything else.
-        for _ in 0..2 {
-            if reads_only(sql) {
-                let again = self.session.run(self.protocol, sql).await?;
-                if again.rows != answer.rows {
-                    answer = again;
-                    break;
-                }
-            }
-        }
+        let answer = self.session.run(self.protocol, sql).await?;
         Ok(match &answer.columns {
             Some(columns) => {
                 DBOutput::Rows { types: classes(columns), rows: answer.rows.iter().map(|r| line(r.iter().map(shown))).collect() }

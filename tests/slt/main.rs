@@ -22,10 +22,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use driver::Driver;
+use driver::{Class, Driver};
+
 use quire_tests::Quire;
 use quire_tests::pg::{PgError, Protocol, Session};
-use sqllogictest::{Record, Runner, TestErrorKind, strict_column_validator};
+use sqllogictest::{QueryExpect, Record, Runner, StatementExpect, TestErrorKind, strict_column_validator};
 
 /// So soon are rows sealed in the runs through the extended protocol: while the file goes on.
 const SEAL_AGE: Duration = Duration::from_millis(50);
@@ -314,7 +315,13 @@ async fn run(name: &str, protocol: Protocol) -> Result<()> {
     let mut differing: Vec<u32> = vec![];
     for record in records {
         tried += usize::from(matches!(record, Record::Statement { .. } | Record::Query { .. }));
-        if let Err(error) = runner.run_async(record).await {
+        let mut outcome = Ok(());
+        for _ in 0..runs_of(&record) {
+            if outcome.is_ok() {
+                outcome = runner.run_async(record.clone()).await.map(drop);
+            }
+        }
+        if let Err(error) = outcome {
             let difference = format!("{}\n{}", error.location(), told(&error.kind()));
             differing.push(error.location().line());
             let lost = difference.contains("connection: ");
@@ -335,6 +342,22 @@ async fn run(name: &str, protocol: Protocol) -> Result<()> {
         bail!("{} of {tried} records of {name}.slt differ", differences.len());
     }
     Ok(())
+}
+
+/// A query's plan is kept the second time and used the third, and each of the three answers has to be right.
+fn runs_of(record: &Record<Class>) -> usize {
+    match record {
+        Record::Query { expected: QueryExpect::Error(_), .. } | Record::Statement { expected: StatementExpect::Error(_), .. } => 1,
+        Record::Query { sql, .. } | Record::Statement { sql, .. } if reads_only(sql) => 3,
+        _ => 1,
+    }
+}
+
+/// Whether it may be asked again, and is likely to tell the same. One that calls a function that writes says `/* writes */`.
+fn reads_only(sql: &str) -> bool {
+    const WRITES: [&str; 9] = ["/* writes */", "nextval", "setval", "lastval", "insert ", "update ", "delete ", "merge ", "random"];
+    let sql = sql.trim_start().to_lowercase();
+    (sql.starts_with("select") || sql.starts_with("with")) && !WRITES.iter().any(|word| sql.contains(word))
 }
 
 /// A difference: the statement, what was expected, what came.
