@@ -139,8 +139,14 @@ async fn answers(servers: &mut Servers, steps: &[String]) -> Result<Option<(Outc
         return Ok(None);
     }
     ensure!(matches!(theirs, Outcome::Answer(_)), "PostgreSQL: {}: {}", shown(&theirs), sent.sql);
-    let ours = servers.ours(&sent).await?;
-    Ok(difference(&theirs, &ours, Reading { ordered: true, errors: true }).map(|_| (theirs, ours)))
+    // A plan is kept the second time and used the third, and its operators may be others than the first one's.
+    for _ in 0..3 {
+        let ours = servers.ours(&sent).await?;
+        if difference(&theirs, &ours, Reading { ordered: true, errors: true }).is_some() {
+            return Ok(Some((theirs, ours)));
+        }
+    }
+    Ok(None)
 }
 
 /// What differs, told without the steps that it does not take.
