@@ -76,8 +76,8 @@ impl State {
         if write.truncate && lsns.write > commit.snapshot {
             return Some(Outcome::SchemaConflict { table });
         }
-        if let Some(row) = write.deletes.iter().find(|row| self.is_gone(table, rows, **row)) {
-            return Some(Outcome::RowConflict { table, row: *row });
+        if let Some(row) = self.first_gone(table, rows, &write.deletes) {
+            return Some(Outcome::RowConflict { table, row });
         }
         if !write.deletes.is_empty() && commit.snapshot < lsns.purged {
             return Some(Outcome::SnapshotTooOld);
@@ -95,9 +95,9 @@ impl State {
         self.key_objection(commit, write).or_else(|| self.key_read_objection(commit, write))
     }
 
-    /// True when the row was deleted, as far as is remembered: see [`crate::record::TableLsns::purged`] for the rest.
-    pub(crate) fn is_gone(&self, table: TableId, rows: &TableView, row: RowId) -> bool {
-        rows.deleted.contains(row) || self.purged.contains(table, row)
+    /// The first of ascending ids whose row was deleted, as far as is remembered: see [`crate::record::TableLsns::purged`] for the rest.
+    pub(crate) fn first_gone(&self, table: TableId, rows: &TableView, ids: &[RowId]) -> Option<RowId> {
+        [Some(&rows.deleted), self.purged.of(table)].into_iter().flatten().filter_map(|gone| gone.first_among(ids)).min()
     }
 
     fn key_objection(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {

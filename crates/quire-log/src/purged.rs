@@ -20,9 +20,9 @@ pub(crate) struct Purged {
 }
 
 impl Purged {
-    /// True when the row was purged and that is remembered.
-    pub(crate) fn contains(&self, table: TableId, row: quire_types::RowId) -> bool {
-        self.rows.get(&table).is_some_and(|rows| rows.contains(row))
+    /// The purged rows of a table that are remembered.
+    pub(crate) fn of(&self, table: TableId) -> Option<&RowSet> {
+        self.rows.get(&table)
     }
 
     /// What is remembered, in log order.

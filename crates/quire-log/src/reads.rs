@@ -35,11 +35,11 @@ impl State {
         if let Some(row) = named().find(|row| **row >= rows.next_row_id) {
             return Some(Outcome::Refused(format!("row {row} of table {table} does not exist")));
         }
-        if read.rows.iter().any(|row| self.is_gone(table, rows, *row)) {
+        if self.first_gone(table, rows, &read.rows).is_some() {
             return Some(Outcome::ReadConflict { table });
         }
-        if let Some(row) = read.locked.iter().chain(&read.shared).find(|row| self.is_gone(table, rows, **row)) {
-            return Some(Outcome::RowConflict { table, row: *row });
+        if let Some(row) = self.first_gone(table, rows, &read.locked).or_else(|| self.first_gone(table, rows, &read.shared)) {
+            return Some(Outcome::RowConflict { table, row });
         }
         if named().next().is_some() && snapshot < self.table_lsns(table).purged {
             return Some(Outcome::SnapshotTooOld);

@@ -562,7 +562,11 @@ pub fn encode_rows(rows: &t::RowSet) -> Bytes {
     if rows.is_empty() {
         return Bytes::new();
     }
-    let set = rows.to_treemap();
+    bitmap_bytes(rows.iter())
+}
+
+fn bitmap_bytes(rows: impl Iterator<Item = t::RowId>) -> Bytes {
+    let set = t::row_bitmap(rows);
     let mut bytes = Vec::with_capacity(set.serialized_size());
     set.serialize_into(&mut bytes).expect("writing to a vector does not fail");
     bytes.into()
@@ -823,10 +827,7 @@ impl From<&t::Change> for p::Change {
             t::Change::SegmentAdded(segment) => Change::SegmentAdded(segment.as_ref().into()),
             t::Change::SegmentRemoved { table, segment } => Change::SegmentRemoved(SegmentRemoved { table: table.0, segment: segment.0 }),
             t::Change::RowsDeleted { table, rows } => {
-                let set = rows.iter().map(|row| row.0).collect::<RoaringTreemap>();
-                let mut bytes = Vec::with_capacity(set.serialized_size());
-                set.serialize_into(&mut bytes).expect("writing to a vector does not fail");
-                Change::RowsDeleted(RowsDeleted { table: table.0, rows: bytes.into() })
+                Change::RowsDeleted(RowsDeleted { table: table.0, rows: bitmap_bytes(rows.iter().copied()) })
             }
             t::Change::RowsPurged { table, rows } => Change::RowsPurged(RowsDeleted { table: table.0, rows: encode_rows(rows) }),
             t::Change::RowLimit { table, next } => Change::RowLimit(RowLimit { table: table.0, next: next.0 }),

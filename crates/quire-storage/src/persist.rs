@@ -188,7 +188,7 @@ impl Index {
             Change::SegmentAdded(segment) => self.manifests.add(segment, (lsn, ordinal), out),
             Change::SegmentRemoved { segment, .. } => self.manifests.remove(*segment, out),
             Change::RowsDeleted { table, rows } => {
-                self.dirty.entry(*table).or_default().extend(rows.iter().map(|row| RowSet::chunk_of(*row)));
+                self.dirty.entry(*table).or_default().extend(RowSet::chunks_of(rows));
                 out.push(put(key(b'g', &[table.0.into(), lsn.0, ordinal]), value(change)));
             }
             Change::RowsPurged { table, rows } => {
@@ -434,7 +434,7 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError
                 match &change {
                     Change::SegmentAdded(segment) => loading.place(&key, segment)?,
                     Change::RowsDeleted { table, rows } => {
-                        index.dirty.entry(*table).or_default().extend(rows.iter().map(|row| RowSet::chunk_of(*row)));
+                        index.dirty.entry(*table).or_default().extend(RowSet::chunks_of(rows));
                     }
                     _ => {}
                 }

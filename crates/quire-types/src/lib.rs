@@ -91,6 +91,9 @@ pub use commit::{COMMIT_BYTES_MAX, Commit, Compact, Isolation, KeyAssert, LogEnt
 mod notification;
 pub use notification::Notification;
 
+mod row_bitmaps;
+pub use row_bitmaps::row_bitmap;
+
 mod row_set;
 pub use row_set::RowSet;
 

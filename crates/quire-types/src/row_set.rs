@@ -1,6 +1,5 @@
 //! A set of row ids of which copies are cheap.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,12 +7,11 @@ use std::sync::{Arc, OnceLock};
 
 use arrow::buffer::{BooleanBuffer, Buffer};
 use imbl::OrdMap;
-use roaring::{RoaringBitmap, RoaringTreemap};
+use roaring::RoaringBitmap;
 
 use crate::RowId;
+use crate::row_bitmaps::{CHUNK_BITS, by_chunks, put};
 
-/// Ids of one chunk: what one container of a roaring bitmap holds, 8 KiB at most.
-const CHUNK_BITS: u32 = 16;
 const CHUNK_MASK: u64 = (1 << CHUNK_BITS) - 1;
 /// Of a chunk with more ids, who asks for many rows gets a bit for each.
 const DENSE_ABOVE: u64 = 256;
@@ -113,6 +111,11 @@ fn split(row: u64) -> (u64, u32) {
     (row >> CHUNK_BITS, (row & CHUNK_MASK) as u32)
 }
 
+/// Ids that come together and are of one chunk, with its number.
+fn together(rows: &[RowId]) -> impl Iterator<Item = (u64, &[RowId])> {
+    rows.chunk_by(|a, b| split(a.0).0 == split(b.0).0).map(|rows| (split(rows[0].0).0, rows))
+}
+
 impl RowSet {
     /// Number of ids.
     pub fn len(&self) -> u64 {
@@ -128,6 +131,14 @@ impl RowSet {
     pub fn contains(&self, row: RowId) -> bool {
         let (chunk, low) = split(row.0);
         self.chunks.get(&chunk).is_some_and(|chunk| chunk.ids.contains(low))
+    }
+
+    /// The first of these ids that is in the set.
+    pub fn first_among(&self, rows: &[RowId]) -> Option<RowId> {
+        together(rows).find_map(|(number, rows)| {
+            let chunk = self.chunks.get(&number)?;
+            rows.iter().copied().find(|row| chunk.contains(split(row.0).1))
+        })
     }
 
     /// Puts an id in; false when it was there.
@@ -235,9 +246,9 @@ impl RowSet {
         })
     }
 
-    /// The number of the chunk that an id belongs to. Chunks are the unit that a delete set is written down in.
-    pub fn chunk_of(row: RowId) -> u64 {
-        split(row.0).0
+    /// The numbers of the chunks of some ids; each once where they ascend. Chunks are the unit that a delete set is written down in.
+    pub fn chunks_of(rows: &[RowId]) -> impl Iterator<Item = u64> + '_ {
+        together(rows).map(|(number, _)| number)
     }
 
     /// The numbers of the chunks that hold ids.
@@ -252,29 +263,17 @@ impl RowSet {
             None => RowSet::default(),
         }
     }
-
-    /// The same set as one roaring bitmap.
-    pub fn to_treemap(&self) -> RoaringTreemap {
-        let mut parts: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
-        for (number, chunk) in &self.chunks {
-            let first = *number << CHUNK_BITS;
-            parts.entry((first >> 32) as u32).or_default().extend(chunk.ids.iter().map(|low| first as u32 | low));
-        }
-        RoaringTreemap::from_bitmaps(parts)
-    }
 }
 
 impl Extend<RowId> for RowSet {
     fn extend<I: IntoIterator<Item = RowId>>(&mut self, rows: I) {
-        // A chunk is looked up once for all ids that come together: every commit waits while millions are put in.
-        let mut rows = rows.into_iter().map(|row| split(row.0)).peekable();
-        while let Some(&(number, _)) = rows.peek() {
+        by_chunks(rows, |number, lows| {
             let chunk = Arc::make_mut(self.chunks.entry(number).or_default());
             let before = chunk.ids.len();
             chunk.forget_words();
-            chunk.ids.extend(std::iter::from_fn(|| rows.next_if(|(next, _)| *next == number).map(|(_, low)| low)));
+            put(&mut chunk.ids, 0, lows);
             self.len += chunk.ids.len() - before;
-        }
+        });
     }
 }
 
@@ -357,7 +356,8 @@ mod tests {
             prop_assert_eq!(&parts, &one);
             let asked: Vec<i64> = (from..to).chain(b.iter().copied()).map(|row| row as i64).collect();
             prop_assert!(one.absent_of(&asked).zip(&asked).all(|(absent, id)| absent != a.contains(&(*id as u64))));
-            prop_assert_eq!(one.to_treemap().iter().collect::<BTreeSet<_>>(), a.clone());
+            let of_b: Vec<RowId> = b.iter().map(|row| RowId(*row)).collect();
+            prop_assert_eq!(one.first_among(&of_b).map(|row| row.0), a.intersection(&b).next().copied());
             prop_assert_eq!(one.iter().map(|r| r.0).collect::<BTreeSet<_>>(), a, "the original stayed as it was");
         }
     }

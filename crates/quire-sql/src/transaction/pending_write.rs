@@ -94,20 +94,16 @@ impl PendingWrite {
 
     /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave.
     pub(crate) fn delete(&mut self, rows: &RoaringTreemap) -> Result<(), SqlError> {
-        let mut own: Vec<u64> = vec![];
-        let deleted = Arc::make_mut(&mut self.deleted);
-        for id in rows {
-            if id >= OWN_BATCH_ROWS {
-                let position = (id - OWN_BATCH_ROWS).checked_sub(self.used_up);
-                own.push(position.ok_or_else(|| SqlError::internal("a row has moved that a statement was to change"))?);
-            } else {
-                deleted.insert(id);
-            }
-        }
+        let mut stored = rows.clone();
+        stored.remove_range(OWN_BATCH_ROWS..);
+        let own = rows.iter().rev().take_while(|id| *id >= OWN_BATCH_ROWS);
+        let own: Option<Vec<u64>> = own.map(|id| (id - OWN_BATCH_ROWS).checked_sub(self.used_up)).collect();
+        let own = own.ok_or_else(|| SqlError::internal("a row has moved that a statement was to change"))?;
+        *Arc::make_mut(&mut self.deleted) |= &stored;
         if own.is_empty() {
             return Ok(());
         }
-        let gone: RoaringTreemap = own.into_iter().collect();
+        let gone: RoaringTreemap = own.into_iter().rev().collect();
         let mut first = 0;
         let mut kept = vec![];
         for batch in std::mem::take(&mut self.batches) {
