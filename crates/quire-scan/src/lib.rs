@@ -57,5 +57,7 @@ pub use key_ranges::KeyRanges;
 
 mod like;
 
+mod equal_texts;
+
 mod scan;
 pub use scan::{FirstRows, Scan, undeleted_rows};

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use crate::branches::any_branch;
 use crate::mask::truth;
-use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
+use crate::{Predicate, ScanCounters, ScanError, ScanSpec, equal_texts};
 
 /// Numbers whose answers are worked out at once.
 const BLOCK: usize = 4096;
@@ -130,7 +130,10 @@ impl Current {
                 ScanCounters::add(&counters.rows_tabulated, rows.len());
                 Ok(rows)
             }
-            None => truth(self.expr.evaluate(batch)?.into_array(batch.num_rows())?),
+            None => match equal_texts::rows(&self.expr, batch) {
+                Some(rows) => Ok(rows),
+                None => truth(self.expr.evaluate(batch)?.into_array(batch.num_rows())?),
+            },
         }
     }
 
