@@ -19,10 +19,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::datasource::cte_worktable::CteWorkTable;
-use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionContext;
@@ -107,7 +107,8 @@ enum Found {
 /// A run of a kept plan.
 struct Again {
     kept: Arc<Kept>,
-    state: SessionState,
+    /// Not the planner's whole state: a copy of that has all functions in it, and takes as long as a small query.
+    config: Arc<ConfigOptions>,
     query: Query,
     /// Of its open constants.
     values: Vec<Expr>,
@@ -116,9 +117,9 @@ struct Again {
 }
 
 impl Again {
-    async fn operators(&self) -> Result<Arc<dyn ExecutionPlan>> {
+    async fn operators(&self, context: &SessionContext) -> Result<Arc<dyn ExecutionPlan>> {
         if let Some(operators) = &self.kept.operators {
-            match operators.run(&self.values, &self.tables, &self.state).await {
+            match operators.run(&self.values, &self.tables, &self.config).await {
                 Ok(Some(run)) => {
                     metrics::counter!("quire_sql_operators_reused_total").increment(1);
                     return Ok(run);
@@ -128,7 +129,7 @@ impl Again {
                 Err(error) => tracing::warn!(%error, "kept operators cannot run: they are made anew"),
             }
         }
-        crate::planner::per_row_subqueries::of_optimized(&self.state, &self.query.plan).await
+        crate::planner::per_row_subqueries::of_optimized(&context.state(), &self.query.plan).await
     }
 }
 
@@ -157,8 +158,8 @@ impl Kept {
         if !is_same || !is_as_then || self.tables.iter().any(is_hidden) {
             return Ok(Found::Known);
         }
-        let state = context.state();
-        let Some(values) = self.plan.values(&asked.literals, &state) else { return Ok(Found::ForOthers) };
+        let config = context.state_ref().read().config_options().clone();
+        let Some(values) = self.plan.values(&asked.literals, &config) else { return Ok(Found::ForOthers) };
         let mut read: HashMap<TableId, Arc<QuireTable>> = HashMap::new();
         for Scanned { table, .. } in &self.scans {
             if !read.contains_key(table) {
@@ -183,7 +184,7 @@ impl Kept {
             Found::ForOthers
         } else {
             let query = Query { plan, is_optimized: true, columns: self.columns.clone() };
-            Found::Plan(Box::new(Again { kept: self, state, query, values, tables }))
+            Found::Plan(Box::new(Again { kept: self, config, query, values, tables }))
         })
     }
 }
@@ -242,7 +243,7 @@ impl Plans {
             }
         };
         let state = context.state();
-        let operators = match plan.values(&asked.literals, &state) {
+        let operators = match plan.values(&asked.literals, state.config_options()) {
             Some(values) => Operators::of(&plan, &values, &state).await.unwrap_or_else(|error| {
                 if cancel::check().is_ok() {
                     tracing::warn!(%error, "a plan is kept without its operators");
@@ -287,7 +288,7 @@ impl Plans {
         }
         if let Found::Plan(again) = found {
             metrics::counter!("quire_sql_plans_reused_total").increment(1);
-            let physical = Box::pin(again.operators()).await.map_err(datafusion_error)?;
+            let physical = Box::pin(again.operators(context)).await.map_err(datafusion_error)?;
             return Ok((again.query, physical));
         }
         let moments = cell.moments.asked();

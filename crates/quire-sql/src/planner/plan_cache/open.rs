@@ -7,11 +7,12 @@
 
 use std::collections::HashMap;
 use std::slice;
+use std::sync::Arc;
 
 use arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ExprSchema, Result, ScalarValue, plan_err};
-use datafusion::execution::SessionState;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::merge_schema;
@@ -95,13 +96,14 @@ pub(super) fn opened(
         return None;
     }
     let state = context.state();
-    let mut open = Constants { given, state: &state, found: vec![] };
+    let config = state.config_options();
+    let mut open = Constants { given, config, found: vec![] };
     let plan = open.in_plan(plan).ok()?;
     let constants = open.found;
-    let items = Items::of(&plan, &constants, &state).ok()?;
+    let items = Items::of(&plan, &constants, config).ok()?;
     let plan = state.optimizer().optimize(plan, &state, |_, _| {}).ok()?;
     let open = OpenPlan { plan, constants, items };
-    let values = open.values(given.literals, &state)?;
+    let values = open.values(given.literals, config)?;
     let is_alike = open.plan.clone().transform_up_throughout(|node| filled(node, &values)).ok()?.data == *optimized;
     is_alike.then_some(open)
 }
@@ -113,22 +115,22 @@ impl OpenPlan {
     }
 
     /// The values of its constants for a statement's literals; `None` if one of them is none of its type, or two of them would make another plan.
-    pub(super) fn values(&self, literals: &[Value], state: &SessionState) -> Option<Vec<Expr>> {
-        let home = Home::new(state.config_options().execution.time_zone.as_deref().unwrap_or("UTC"), 0);
+    pub(super) fn values(&self, literals: &[Value], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
+        let home = Home::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
         let given = Given { literals, home: &home };
-        let values = self.constants.iter().map(|constant| constant.value(given, state)).collect::<Option<Vec<Expr>>>()?;
+        let values = self.constants.iter().map(|constant| constant.value(given, config)).collect::<Option<Vec<Expr>>>()?;
         self.items.are_unlike(&values).then_some(values)
     }
 }
 
 impl Items {
-    fn of(plan: &LogicalPlan, constants: &[Constant], state: &SessionState) -> Result<Items> {
+    fn of(plan: &LogicalPlan, constants: &[Constant], config: &Arc<ConfigOptions>) -> Result<Items> {
         let (mut has_list, mut items) = (false, Items::default());
         for_each_expr(plan, |expr| has_list |= matches!(expr, Expr::InList(_)))?;
         let mut add = |expr: &Expr| {
             if let Expr::Placeholder(placeholder) = expr {
                 items.open.extend(number(placeholder).filter(|number| !items.open.contains(number)));
-            } else if let Some(Expr::Literal(value, _)) = computed(expr, Given { literals: &[], home: &Home::unknown() }, state) {
+            } else if let Some(Expr::Literal(value, _)) = computed(expr, Given { literals: &[], home: &Home::unknown() }, config) {
                 items.others.extend(constants.iter().filter_map(|constant| value.cast_to(&constant.data_type).ok()));
             }
         };
@@ -223,7 +225,7 @@ fn with_literals_open(plan: LogicalPlan, others: &[Value], given: Given<'_>) -> 
 /// Puts a placeholder in the place of each constant that has open literals in it, as a whole: `CAST($1 AS numeric)`, `$1 + $2`.
 struct Constants<'a> {
     given: Given<'a>,
-    state: &'a SessionState,
+    config: &'a Arc<ConfigOptions>,
     found: Vec<Constant>,
 }
 
@@ -274,7 +276,7 @@ impl Constants<'_> {
 
     /// The placeholder of a constant, as a value of a type or else of its own.
     fn open(&mut self, expr: Expr, data_type: Option<&DataType>) -> Result<Expr> {
-        let Some(Expr::Literal(value, _)) = computed(&expr, self.given, self.state) else {
+        let Some(Expr::Literal(value, _)) = computed(&expr, self.given, self.config) else {
             return plan_err!("a constant of no known value");
         };
         let constant = Constant { expr, data_type: data_type.cloned().unwrap_or_else(|| value.data_type()) };
@@ -299,19 +301,19 @@ fn is_constant(expr: &Expr) -> bool {
 }
 
 /// The literal that an expression over literals comes to; `None` also if it fails, which running it as it is will report.
-fn computed(expr: &Expr, given: Given<'_>, state: &SessionState) -> Option<Expr> {
+fn computed(expr: &Expr, given: Given<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
     let filled = with_values_in(expr.clone(), &|placeholder| read_literal(placeholder, given)).ok()?.data;
     if let Expr::Literal(..) = filled {
         return Some(filled);
     }
-    let context = SimplifyContext::builder().with_config_options(state.config_options().clone()).build();
+    let context = SimplifyContext::builder().with_config_options(config.clone()).build();
     let value = ExprSimplifier::new(context).simplify(filled).ok()?;
     matches!(&value, Expr::Literal(value, _) if !value.is_null()).then_some(value)
 }
 
 impl Constant {
-    fn value(&self, given: Given<'_>, state: &SessionState) -> Option<Expr> {
-        let computed = computed(&self.expr, given, state)?;
+    fn value(&self, given: Given<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
+        let computed = computed(&self.expr, given, config)?;
         match &computed {
             Expr::Literal(value, _) if value.data_type() == self.data_type => Some(computed),
             Expr::Literal(value, _) => Some(lit(try_cast_literal_to_type(value, &self.data_type)?)),

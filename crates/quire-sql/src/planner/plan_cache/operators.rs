@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -24,6 +25,7 @@ use datafusion::physical_expr::expressions::{
 };
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::empty::EmptyExec;
@@ -55,13 +57,15 @@ const NUMBER: &str = "quire:constant";
 /// A kept plan's operators. Its tables have no rows.
 pub(super) struct Operators {
     plan: Arc<dyn ExecutionPlan>,
+    /// Those that are left for each run.
+    rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>,
 }
 
 impl Operators {
     /// Those of a plan, which has its tables' rows, for `values` of its constants and any others; `None` if runs could not have copies of them.
     pub(super) async fn of(open: &OpenPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
-        let (rules, _) = rules_of_run(state.physical_optimizers());
-        let state = SessionStateBuilder::new_from_existing(state.clone()).with_physical_optimizer_rules(rules.to_vec()).build();
+        let (kept, rules) = rules_of_run(state.physical_optimizers());
+        let state = SessionStateBuilder::new_from_existing(state.clone()).with_physical_optimizer_rules(kept.to_vec()).build();
         let numbered: Vec<Expr> = values.iter().enumerate().map(|(number, value)| with_number(value, number)).collect();
         let plan = with_tables(&open.plan, &numbered, |table| Some(Arc::new(table.estimated())))?;
         let plan = state.query_planner().create_physical_plan(&plan, &state).await?;
@@ -69,7 +73,7 @@ impl Operators {
         if !is_whole || !can_be_copied(&plan, !values.is_empty())? {
             return Ok(None);
         }
-        without_rows(&plan).map(|plan| Some(Operators { plan }))
+        without_rows(&plan).map(|plan| Some(Operators { plan, rules: rules.to_vec() }))
     }
 
     /// A run's copies with what the last rules add, over `tables`; `None` if their scans have to say what they read.
@@ -77,14 +81,13 @@ impl Operators {
         &self,
         values: &[Expr],
         tables: &[Arc<QuireTable>],
-        state: &SessionState,
+        config: &Arc<ConfigOptions>,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         if tables.iter().any(|table| table.reads.is_some()) {
             return Ok(None);
         }
-        let copy = Copies::new(values, tables, state.config_options()).await?.of(&self.plan)?;
-        let (_, rules) = rules_of_run(state.physical_optimizers());
-        rules.iter().try_fold(copy, |plan, rule| rule.optimize(plan, state.config_options())).map(Some)
+        let copy = Copies::new(values, tables, config).await?.of(&self.plan)?;
+        self.rules.iter().try_fold(copy, |plan, rule| rule.optimize(plan, config)).map(Some)
     }
 
     /// How many there are, and columns of theirs.
