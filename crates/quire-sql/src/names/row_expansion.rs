@@ -13,9 +13,10 @@ use quire_walk::VisitMut;
 
 use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;
-use crate::names::row_types::{RowTypes, factors, unnested};
+use crate::names::row_types::{RowTypes, factors};
 use crate::names::whole_rows::name_of;
 use crate::names::{function_calls, function_relations, rows_in_changes, unnested_rows};
+use crate::syntax::ast::without_parentheses;
 use crate::syntax::casts::cast_to;
 use crate::syntax::expressions::nested;
 use crate::syntax::function_forms::ALL_ATTRIBUTES;
@@ -129,7 +130,7 @@ impl SpreadRows<'_> {
             steps => Expr::CompoundFieldAccess { root: root.clone(), access_chain: steps.to_vec() },
         };
         let ty = self.type_of(&select.from, &row);
-        let mut item = unnested(&row).clone();
+        let mut item = without_parentheses(&row).clone();
         function_calls::unnest(&mut item, self.resolver.catalog);
         let root = match ty {
             _ if !is_unnest(&item) => root.clone(),
@@ -143,7 +144,7 @@ impl SpreadRows<'_> {
             SelectItem::ExprWithAlias { expr: Expr::CompoundFieldAccess { root: root.clone(), access_chain: steps }, alias: name }
         };
         let catalog = self.resolver.catalog;
-        let names = match unnested(&row) {
+        let names = match without_parentheses(&row) {
             Expr::Function(call) if let Some(id) = called(&call.name) => function_relations::columns(catalog.functions.get(id)?, catalog)?,
             Expr::Function(call) if gives_members(&fold(call.name.0.last()?.as_ident()?)) => vec!["key".into(), "value".into()],
             _ => match ty {
@@ -164,7 +165,7 @@ impl SpreadRows<'_> {
 
     /// `(t).*`
     fn columns_of_relation(&mut self, select: &Select, row: &Expr) -> Option<Vec<(String, Expr)>> {
-        let Expr::Identifier(name) = unnested(row) else { return None };
+        let Expr::Identifier(name) = without_parentheses(row) else { return None };
         let factor = factors(&select.from).into_iter().find(|factor| name_of(factor).as_ref() == Some(&fold(name)))?;
         self.written.columns_of(factor)
     }

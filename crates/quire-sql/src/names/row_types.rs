@@ -146,10 +146,6 @@ fn array_of(item: SqlType) -> SqlType {
     item.element().unwrap_or(item).array()
 }
 
-pub(super) fn unnested(expr: &Expr) -> &Expr {
-    if let Expr::Nested(inner) = expr { unnested(inner) } else { expr }
-}
-
 /// The relations of a FROM, those within parentheses, too.
 pub(super) fn factors(from: &[TableWithJoins]) -> Vec<&TableFactor> {
     let mut found = vec![];
