@@ -101,8 +101,8 @@ impl Zone {
             Some(local.signed_duration_since(resolved.naive_utc()).num_seconds())
         };
         // As PostgreSQL: of a time that there is twice, the second one; of one that clocks leave out, as if they had not been changed yet.
-        let before = || offset(local.checked_sub_signed(TimeDelta::hours(3))?);
-        offset(local).or_else(before).unwrap_or(0)
+        // Samoa has left out a whole day.
+        [0, 3, 27].into_iter().find_map(|hours| offset(local.checked_sub_signed(TimeDelta::hours(hours))?)).unwrap_or(0)
     }
 
     /// Seconds east of UTC at a moment.
