@@ -10,6 +10,8 @@ pub use options::OptimizerOptions;
 mod statistics;
 pub use statistics::TableStatistics;
 
+mod equal_windows;
+
 mod estimate;
 pub use estimate::{ColumnEstimate, Estimate, Estimator, selectivity};
 

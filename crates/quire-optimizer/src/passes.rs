@@ -17,8 +17,8 @@ use crate::contains::contains_expression;
 use crate::rule::contains;
 use crate::semi_join::SemiJoinPushdown;
 use crate::{
-    JoinOrder, TableStatistics, conditions, cross_joins, dependencies, distinct_on, empty_queries, excluded_partitions, magic_set, not_in,
-    null_keys, null_simplifications,
+    JoinOrder, TableStatistics, conditions, cross_joins, dependencies, distinct_on, empty_queries, equal_windows, excluded_partitions,
+    magic_set, not_in, null_keys, null_simplifications,
 };
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -58,6 +58,7 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
 fn on_true_grounds(rule: Rule) -> impl Iterator<Item = Rule> {
     let before: Option<Rule> = match rule.name() {
         "decorrelate_predicate_subquery" => Some(Arc::new(not_in::SoughtColumns)),
+        "common_sub_expression_eliminate" => Some(Arc::new(equal_windows::EqualWindows)),
         name if dependencies::RELY_ON_THEM.contains(&name) => Some(Arc::new(dependencies::TrueDependencies)),
         _ => None,
     };
