@@ -56,7 +56,7 @@ fn has_brackets(value: &Expr) -> bool {
 fn has_namesakes(values: &[&mut Expr]) -> bool {
     let mut texts = HashMap::new();
     let mut note = |expr: &Expr| {
-        let text = expr.to_string().to_lowercase();
+        let text = spelled(expr);
         match *texts.entry(text.replace(['(', ')'], "")).or_insert_with(|| text.clone()) == text {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
@@ -71,6 +71,20 @@ fn has_namesakes(values: &[&mut Expr]) -> bool {
         })
     });
     found.is_break()
+}
+
+/// The text of an expression, whichever way it names its columns.
+fn spelled(expr: &Expr) -> String {
+    let mut expr = expr.clone();
+    let _: ControlFlow<()> = visit_expressions_mut(&mut expr, |expr| {
+        if let Expr::CompoundIdentifier(parts) = expr
+            && let Some(column) = parts.pop()
+        {
+            *expr = Expr::Identifier(column);
+        }
+        ControlFlow::Continue(())
+    });
+    expr.to_string().to_lowercase().replace('"', "")
 }
 
 fn is_operation(expr: &Expr) -> bool {

@@ -9,9 +9,10 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_optimizer::refuses_values;
 use quire_types::SqlType;
-use quire_walk::visit_expressions_mut;
+use quire_walk::{visit_expressions, visit_expressions_mut};
 
 use crate::syntax::ast::has_subquery;
+use crate::syntax::column_names::{column_name, is_column};
 use crate::syntax::expressions::{case, taken};
 use crate::syntax::identifiers::fold;
 use crate::syntax::mentioned_columns::names_column;
@@ -52,7 +53,7 @@ fn only_where(filter: &Expr, value: &mut Expr) {
         return;
     }
     let _: ControlFlow<()> = visit_expressions_mut(value, |expr| {
-        if let Some(part) = refused(expr).filter(|part| names_column(part)) {
+        if let Some(part) = refused(expr, filter).filter(|part| names_column(part)) {
             *part = case([(filter.clone(), taken(part))], None);
         }
         ControlFlow::Continue(())
@@ -60,13 +61,15 @@ fn only_where(filter: &Expr, value: &mut Expr) {
 }
 
 /// What has to be NULL for an expression not to fail, if it refuses values that people test for first.
-fn refused(expr: &mut Expr) -> Option<&mut Expr> {
+fn refused<'a>(expr: &'a mut Expr, filter: &Expr) -> Option<&'a mut Expr> {
     let is_whole = match &*expr {
         Expr::Function(call) => {
             called(&call.name).is_some()
                 || call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| refuses_values(&fold(name)))
         }
         Expr::Cast { data_type, .. } => domain_of(data_type).is_some(),
+        // Of infinite moments. Most differences are of numbers, and not worth a CASE.
+        Expr::BinaryOp { left, op: BinaryOperator::Minus, right } => is_tested(left, filter) || is_tested(right, filter),
         _ => false,
     };
     let takes_all = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Composite(_));
@@ -76,4 +79,13 @@ fn refused(expr: &mut Expr) -> Option<&mut Expr> {
         Expr::Cast { expr, data_type, .. } => sql_type(data_type).is_ok_and(|ty| !takes_all(ty)).then_some(&mut **expr),
         _ => None,
     }
+}
+
+/// Whether a filter speaks of a column of a value.
+fn is_tested(value: &Expr, filter: &Expr) -> bool {
+    let name = |expr: &Expr| is_column(expr).then(|| column_name(expr));
+    let has = |within: &Expr, test: &dyn Fn(&Expr) -> bool| {
+        visit_expressions(within, |expr| if test(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+    };
+    has(value, &|expr| name(expr).is_some_and(|column| has(filter, &|expr| name(expr).as_ref() == Some(&column))))
 }
