@@ -229,8 +229,9 @@ impl<'a> Maker<'a> {
         let mut frame = *self.random.pick(if counting { forms::COUNTING_FRAMES } else { forms::FRAMES });
         if !counting && self.random.chance(12) {
             // A distance goes by one key.
-            order = vec![(self.expr(Type::Int, 0), *self.random.pick(forms::DIRECTIONS))];
-            frame = *self.random.pick(forms::DISTANCE_FRAMES);
+            let key = *self.random.pick(&[Type::Int, Type::Int, Type::Date, Type::Timestamp, Type::Instant]);
+            order = vec![(self.expr(key, 0), *self.random.pick(forms::DIRECTIONS))];
+            frame = *self.random.pick(if key == Type::Int { forms::DISTANCE_FRAMES } else { forms::MOMENT_FRAMES });
         }
         if order.is_empty() && frame.starts_with("GROUPS") {
             frame = "";

@@ -156,6 +156,7 @@ files! {
     select_float_keys,
     select_for_each_row,
     select_forms,
+    select_frame_distances,
     select_grouping_sets,
     select_guarded,
     select_held_back,

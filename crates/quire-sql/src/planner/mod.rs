@@ -1,6 +1,7 @@
 //! From a syntax tree to a physical plan: PostgreSQL's meaning of operators and subqueries, and plans that are kept.
 
 pub(crate) mod aggregates_in_order;
+pub(crate) mod calendar_frames;
 pub(crate) mod catalog_provider;
 pub(crate) mod changed_views;
 mod chosen_subqueries;
@@ -102,5 +103,6 @@ pub(crate) mod wide_lists;
 mod window_counts;
 mod window_distances;
 pub(crate) mod window_keys;
+mod window_ranges;
 pub(crate) mod windows_in_order;
 pub(crate) mod wire_type;

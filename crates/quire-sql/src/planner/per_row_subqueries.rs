@@ -35,7 +35,7 @@ use crate::planner::subquery_call::{Kind, call, runs_subquery};
 use crate::planner::{
     chosen_subqueries, compared_constants, comparison_keys, constant_types, float_casts, infinite_parts, interval_keys, joins_by_row,
     nested_calls, not_decorrelated, refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
-    window_distances, window_keys,
+    window_distances, window_keys, window_ranges,
 };
 
 /// The column that has the rows of LATERAL while they are a list.
@@ -64,6 +64,7 @@ pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State)
         let plan = untyped_literals::apply(plan)
             .and_then(constant_types::apply)
             .and_then(type_coercion::apply)
+            .and_then(|plan| window_ranges::apply(plan, session.config_options().execution.time_zone.as_deref()))
             .and_then(interval_keys::apply)
             .and_then(window_keys::by_peers)
             .and_then(window_distances::apply)?;

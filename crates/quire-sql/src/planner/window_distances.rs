@@ -1,13 +1,12 @@
-//! `ORDER BY n RANGE 1.495 PRECEDING`: how far a frame reaches over numbers and moments.
+//! `ORDER BY n RANGE 1.495 PRECEDING`: how far a frame reaches over numbers.
 //!
 //! DataFusion makes the distance one of the key's type, which rounds it or has no room for it, and a bound that overflows takes in all rows on
-//! its side, also those with NULL. So the key gets a type that holds both the distance and every bound. An infinite moment, from
-//! which every bound overflows, and those of the rows behind it too, counts as a finite one that is far away.
+//! its side, also those with NULL. So the key gets a type that holds both the distance and every bound.
 
-use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrame, WindowFrameBound, WindowFrameUnits, cast, lit, when};
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrame, WindowFrameBound, WindowFrameUnits, cast};
 use quire_functions::functions::sql_error;
 use quire_optimizer::contains_node;
 use quire_types::SqlType;
@@ -15,10 +14,6 @@ use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::time_zone_casts::DAY_MICROS;
-
-/// 200,000 years, which leaves 60,000 for a distance.
-const FAR_DAYS: i32 = 200_000 * 365;
 
 /// The plan, whose types are not resolved yet, with such keys.
 pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -37,27 +32,10 @@ fn widened(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let distances = distances(&window.params.window_frame);
     let mut is_changed = false;
     if let ([key], false) = (window.params.order_by.as_mut_slice(), distances.is_empty()) {
-        let ty = key.expr.get_type(schema)?;
-        let changed = match roomy(&ty, &distances)? {
-            Some(ty) => Some(cast(key.expr.clone(), ty)),
-            None => finite(&key.expr, &ty)?,
-        };
-        is_changed = changed.map(|changed| key.expr = changed).is_some();
+        let ty = roomy(&key.expr.get_type(schema)?, &distances)?;
+        is_changed = ty.map(|ty| key.expr = cast(key.expr.clone(), ty)).is_some();
     }
     Ok(Transformed::new_transformed(Expr::WindowFunction(window), is_changed))
-}
-
-/// A key that is a moment, within [`FAR_DAYS`] of 1970.
-fn finite(key: &Expr, ty: &DataType) -> Result<Option<Expr>> {
-    let far = |days: i32| match ty {
-        DataType::Date32 => Some(lit(ScalarValue::Date32(Some(days)))),
-        DataType::Timestamp(TimeUnit::Microsecond, zone) => {
-            Some(lit(ScalarValue::TimestampMicrosecond(Some(i64::from(days) * DAY_MICROS), zone.clone())))
-        }
-        _ => None,
-    };
-    let (Some(first), Some(last), false) = (far(-FAR_DAYS), far(FAR_DAYS), key.is_volatile()) else { return Ok(None) };
-    when(key.clone().lt(first.clone()), first).when(key.clone().gt(last.clone()), last).otherwise(key.clone()).map(Some)
 }
 
 /// Those of a RANGE, as they are written.

@@ -5,35 +5,27 @@
 //! sorts by the key with the other column in it, and then does not know it again; nor does it know that rows are sorted by a comparison.
 //!
 //! A RANGE without a distance is the same as GROUPS, which it becomes over the types that the planner has no RANGE for: times, bytes, networks.
-//!
-//! Moments that a RANGE is measured by get the session's time zone, in which not every day has 24 hours.
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchemaRef, Result};
+use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, Projection, Volatility, Window, WindowFrame, WindowFrameBound, WindowFrameUnits, cast,
+    Expr, ExprSchemable, LogicalPlan, Projection, Volatility, Window, WindowFrame, WindowFrameBound, WindowFrameUnits,
 };
-use quire_functions::functions::sql_error;
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::SqlError;
 use crate::planner::node_expressions::rewritten;
 
 /// The optimized plan without such keys.
-pub(crate) fn apply(plan: LogicalPlan, zone: Option<&str>) -> Result<LogicalPlan> {
+pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(_))))? {
         return Ok(plan);
     }
-    let mut plan = without_constants(plan)?;
-    // One that the tz database does not have is an offset, whose days are all alike.
-    if let Some(zone) = zone.filter(|zone| *zone != "UTC" && zone.parse::<chrono_tz::Tz>().is_ok()) {
-        plan = plan.transform_up_throughout(|node| rewritten(node, |expr, inputs| in_zone(expr, inputs, zone)))?.data;
-    }
+    let plan = without_constants(plan)?;
     if !contains_node(&plan, has_computed_key)? {
         return Ok(plan);
     }
@@ -60,9 +52,6 @@ pub(super) fn by_peers(plan: LogicalPlan) -> Result<LogicalPlan> {
             let is_other = window.params.order_by.first().is_some_and(|key| key.expr.get_type(&inputs[0]).is_ok_and(|ty| !has_ranges(&ty)));
             let frame = &mut window.params.window_frame;
             let is_changed = is_other && frame.units == WindowFrameUnits::Range;
-            if is_changed && has_distance(frame) {
-                return Err(sql_error(SqlError::unsupported("RANGE with a distance over this type")));
-            }
             if is_changed {
                 *frame = WindowFrame::new_bounds(WindowFrameUnits::Groups, frame.start_bound.clone(), frame.end_bound.clone());
             }
@@ -76,17 +65,6 @@ pub(super) fn by_peers(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Whether a frame begins or ends so far from its row.
 pub(super) fn has_distance(frame: &WindowFrame) -> bool {
     [&frame.start_bound, &frame.end_bound].into_iter().any(|bound| *bound != WindowFrameBound::CurrentRow && !bound.is_unbounded())
-}
-
-fn in_zone(expr: Expr, inputs: &[DFSchemaRef], zone: &str) -> Result<Transformed<Expr>> {
-    let Expr::WindowFunction(mut window) = expr else { return Ok(Transformed::no(expr)) };
-    let frame = &window.params.window_frame;
-    let is_measured = frame.units == WindowFrameUnits::Range && has_distance(frame);
-    let is_zoned = |key: &Expr| matches!(key.get_type(&inputs[0]), Ok(DataType::Timestamp(_, Some(_))));
-    let key = window.params.order_by.first_mut().map(|key| &mut key.expr).filter(|key| is_measured && is_zoned(key));
-    let is_changed =
-        key.map(|key| *key = cast(std::mem::take(key), DataType::Timestamp(TimeUnit::Microsecond, Some(zone.into())))).is_some();
-    Ok(Transformed::new_transformed(Expr::WindowFunction(window), is_changed))
 }
 
 fn is_computed(key: &Expr) -> bool {

@@ -224,8 +224,9 @@ fn physical_plan<'a>(
         let plan = crate::planner::comparison_keys::apply(plan)?;
         let plan = crate::planner::interval_keys::apply(plan)?;
         let plan = crate::planner::nested_nulls::apply(plan)?;
+        let plan = crate::planner::calendar_frames::apply(plan, session.config_options().execution.time_zone.as_deref())?;
         let plan = crate::planner::dates_and_times::apply(plan)?;
-        let plan = crate::planner::window_keys::apply(plan, session.config_options().execution.time_zone.as_deref())?;
+        let plan = crate::planner::window_keys::apply(plan)?;
         let plan = crate::planner::long_literals::apply(plan)?;
         let plan = quire_optimizer::in_turn(plan)?;
         DefaultPhysicalPlanner::with_extension_planners(vec![

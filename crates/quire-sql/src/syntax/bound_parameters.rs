@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 use arrow::array::{Array, AsArray};
 use datafusion::sql::sqlparser::ast::{
     self, Delete, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Insert, SelectItem, Statement, Update, Value,
-    WindowFrameBound, WindowType,
 };
 use quire_types::SqlType;
 use quire_walk::{VisitMut, visit_expressions_mut};
@@ -18,6 +17,7 @@ use crate::base::result::{ParamValue, WireType};
 use crate::syntax::casts::{cast_to, integer_literal, null_array, scalar_literal};
 use crate::syntax::column_names::{column_name, is_column, name_columns};
 use crate::syntax::identifiers::fold;
+use crate::syntax::window_frames;
 use crate::values::{Shape, Style, write_array};
 
 /// A longer array is one constant: to plan each of its items would take longer than most statements run.
@@ -38,8 +38,8 @@ pub(crate) fn parameter_number(expr: &Expr) -> Option<usize> {
 pub(crate) fn with_nulls(mut statement: Statement, types: &[WireType]) -> Statement {
     if !types.is_empty() {
         name_columns(&mut statement);
+        window_frames::without_parameters(&mut statement);
     }
-    zero_offsets(&mut statement, types);
     as_nulls(&mut statement, types);
     statement
 }
@@ -68,26 +68,6 @@ pub(crate) fn name_returned(items: &mut [SelectItem]) {
             *item = SelectItem::ExprWithAlias { alias: Ident::with_quote('"', column_name(expr)), expr: expr.clone() };
         }
     }
-}
-
-/// The bounds of a window's frame cannot be NULL.
-fn zero_offsets(statement: &mut Statement, types: &[WireType]) {
-    let zero = |n: usize| match types.get(n - 1) {
-        Some(WireType::Scalar(SqlType::Interval)) => cast_to(Expr::Value(Value::SingleQuotedString("0".into()).into()), SqlType::Interval),
-        _ => Expr::Value(Value::Number("0".into(), false).into()),
-    };
-    let _: ControlFlow<()> = visit_expressions_mut(statement, |expr| {
-        if let Expr::Function(Function { over: Some(WindowType::WindowSpec(spec)), .. }) = expr
-            && let Some(frame) = &mut spec.window_frame
-        {
-            for bound in std::iter::once(&mut frame.start_bound).chain(&mut frame.end_bound) {
-                if let WindowFrameBound::Preceding(Some(offset)) | WindowFrameBound::Following(Some(offset)) = bound {
-                    replace(offset.as_mut(), zero);
-                }
-            }
-        }
-        ControlFlow::Continue(())
-    });
 }
 
 /// The statement with literals for parameters.

@@ -95,4 +95,5 @@ pub(crate) mod user_calls;
 pub(crate) mod user_types;
 pub(crate) mod values_types;
 pub(crate) mod void_arguments;
+pub(crate) mod window_frames;
 pub(crate) mod words;

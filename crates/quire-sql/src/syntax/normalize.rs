@@ -7,8 +7,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, CastKind, CteAsMaterialized, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
     GroupByExpr, Ident, JoinConstraint, JoinOperator, LimitClause, NamedWindowDefinition, NamedWindowExpr, Offset, OffsetRows, Query,
-    Select, SelectItem, SetExpr, SetOperator, TableFactor, UnaryOperator, Value, ValueWithSpan, VisitorMut, WindowFrameBound, WindowSpec,
-    WindowType, With,
+    Select, SelectItem, SetExpr, SetOperator, TableFactor, UnaryOperator, Value, VisitorMut, WindowType, With,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quire_functions::functions::{CAST, DOMAIN, TERM, written_scale};
@@ -16,9 +15,9 @@ use quire_types::SqlType;
 use quire_walk::VisitMut;
 
 use crate::SqlError;
-use crate::syntax::ast::{call, has_subquery, number, without_parentheses};
+use crate::syntax::ast::{call, has_subquery, number};
 use crate::syntax::balanced_conditions::balance;
-use crate::syntax::casts::{cast_parts, cast_to, integer_literal, type_number, typed_cast};
+use crate::syntax::casts::{cast_to, integer_literal, type_number, typed_cast};
 use crate::syntax::column_names::{self, name_apart, name_derived};
 use crate::syntax::expressions::{null, taken, text_literal};
 use crate::syntax::identifiers::fold;
@@ -31,7 +30,7 @@ use crate::syntax::{
     aggregates, array_forms, bracketed_namesakes, filtered_arguments, function_forms, grouping, interval_fields, lateral_joins,
     lead_defaults, named_windows, names_beside_rows, operator_forms, outer_columns, outer_values, quantified_subqueries, queries,
     quoted_counts, recursive_cte, repeated_aggregates, session_calls, set_returning, shadowed_ctes, subquery_keys, user_calls,
-    values_types,
+    values_types, window_frames,
 };
 use crate::values::Home;
 
@@ -125,7 +124,7 @@ impl VisitorMut for Rewriter {
         self.relations.pop();
         for NamedWindowDefinition(_, window) in &mut select.named_window {
             if let NamedWindowExpr::WindowSpec(spec) = window
-                && let Err(error) = frame_offsets(spec)
+                && let Err(error) = window_frames::rewrite(spec)
             {
                 return ControlFlow::Break(error);
             }
@@ -428,7 +427,7 @@ fn is_constant(expr: &Expr) -> bool {
 /// `is_outermost` where it is in no subquery.
 fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
     match expr {
-        Expr::Function(Function { over: Some(WindowType::WindowSpec(spec)), .. }) => frame_offsets(spec)?,
+        Expr::Function(Function { over: Some(WindowType::WindowSpec(spec)), .. }) => window_frames::rewrite(spec)?,
         Expr::BinaryOp { left, op: BinaryOperator::And | BinaryOperator::Or, right } => {
             truth(left);
             truth(right);
@@ -636,42 +635,6 @@ fn truth(expr: &mut Expr) {
         Expr::Nested(inner) => truth(inner),
         Expr::Value(value) if matches!(value.value, Value::SingleQuotedString(_)) => *expr = typed_cast(taken(expr), SqlType::Bool),
         _ => {}
-    }
-}
-
-/// `RANGE BETWEEN INTERVAL '7 days' PRECEDING …`, `$1::integer FOLLOWING`: the planner reads the bounds of a frame itself, and takes constants only.
-fn frame_offsets(spec: &mut WindowSpec) -> Result<(), SqlError> {
-    let Some(frame) = &mut spec.window_frame else { return Ok(()) };
-    for (bound, which) in std::iter::once((&mut frame.start_bound, "starting")).chain(frame.end_bound.iter_mut().map(|end| (end, "ending")))
-    {
-        let (WindowFrameBound::Preceding(Some(offset)) | WindowFrameBound::Following(Some(offset))) = bound else { continue };
-        **offset = without_parentheses(offset).clone();
-        let Some((value, ty)) = cast_constant(offset) else { continue };
-        let text = match &value.value {
-            Value::Null => return Err(SqlError::new("22004", format!("frame {which} offset must not be null"))),
-            Value::Number(digits, _) => digits.clone(),
-            other => other.clone().into_string().unwrap_or_default(),
-        };
-        **offset = match ty {
-            Some(SqlType::Interval) => Expr::Interval(ast::Interval {
-                value: Box::new(text_literal(text)),
-                leading_field: None,
-                leading_precision: None,
-                last_field: None,
-                fractional_seconds_precision: None,
-            }),
-            _ => Expr::Value(Value::Number(text, false).into()),
-        };
-    }
-    Ok(())
-}
-
-/// The constant in casts, and the type that it is cast to in the end.
-fn cast_constant(expr: &Expr) -> Option<(&ValueWithSpan, Option<SqlType>)> {
-    let (inner, ty) = cast_parts(without_parentheses(expr))?;
-    match without_parentheses(inner) {
-        Expr::Value(value) => Some((value, ty)),
-        inner => cast_constant(inner).map(|(value, _)| (value, ty)),
     }
 }
 

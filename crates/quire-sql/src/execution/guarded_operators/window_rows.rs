@@ -5,7 +5,8 @@
 //! With each batch, DataFusion 55.2 (`BoundedWindowAggExec`) copies the rows that wait for the end of their frame, and looks through all of them
 //! for it again. A million peers would take time with their square; so a batch has as many rows as wait.
 //!
-//! It takes a frame that ends at a distance before a row for complete. That of a row whose key is NULL has all such rows: no batch ends among them.
+//! It takes a frame that ends at a distance before a row for complete. That of a row whose key is NULL, infinite or no number has all such
+//! rows: no batch ends among them.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::{DataFusionError, Result, ScalarValue};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
@@ -116,11 +117,16 @@ pub(super) fn keys_of_earlier_frames(node: &dyn ExecutionPlan) -> Vec<Arc<dyn Ph
     earlier.filter_map(|function| function.order_by().first()).map(|key| key.expr.clone()).collect()
 }
 
-/// Whether one of the keys is NULL in the last row.
-fn ends_with_null(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) -> Result<bool> {
+/// Whether one of the keys is NULL, infinite or no number in the last row.
+fn ends_beyond_distances(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) -> Result<bool> {
     let Some(last) = batch.num_rows().checked_sub(1) else { return Ok(true) };
     for key in keys {
-        if key.evaluate(&batch.slice(last, 1))?.into_array(1)?.logical_null_count() > 0 {
+        let is_beyond = match ScalarValue::try_from_array(&key.evaluate(&batch.slice(last, 1))?.into_array(1)?, 0)? {
+            ScalarValue::Float32(Some(key)) => !key.is_finite(),
+            ScalarValue::Float64(Some(key)) => !key.is_finite(),
+            key => key.is_null(),
+        };
+        if is_beyond {
             return Ok(true);
         }
     }
@@ -172,7 +178,7 @@ impl ExecutionPlan for CountedExec {
             {
                 account.taken(&batch)?;
                 count += batch.num_rows();
-                is_open = ends_with_null(&batch, &keys)?;
+                is_open = ends_beyond_distances(&batch, &keys)?;
                 parts.push(batch);
             }
             let batch = if parts.len() > 1 { Some(concat_batches(&parts[0].schema(), &parts)?) } else { parts.pop() };
