@@ -72,8 +72,11 @@ pub(crate) fn gap(text: &str) -> Option<&'static str> {
     GAPS.iter().find(|(_, words)| words.iter().all(|word| text.contains(word))).map(|(reason, _)| *reason)
 }
 
-/// Known defects of `every_type`: the types, and words of which the statement has one.
-const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
+/// Each with its types, and words of which the statement has one.
+type Defects = &'static [(&'static str, &'static [&'static str], &'static [&'static str])];
+
+/// Known defects of `every_type`.
+const OF_TYPES: Defects = &[
     (
         "what is computed of a char(n), or is an array of them, has other blanks at its end",
         &["char(3)"],
@@ -106,9 +109,32 @@ const OF_TYPES: &[(&str, &[&str], &[&str])] = &[
     ("coalesce of a literal and a row is a text", &["pair"], &["coalesce({a}, v)"]),
 ];
 
+/// Those of `awkward_values`.
+const OF_AWKWARD: Defects = &[
+    ("arrays of enums that are chosen are ordered by their labels", &["mood[]"], &["greatest(", "min(v)", "max(v)", "ALL (", "ANY ("]),
+    ("no percentile of arrays", &["int4[]", "text[]", "numeric[]", "float8[]", "interval[]", "mood[]"], &["percentile_disc("]),
+    (
+        "within an array or a row, equal values that are spelled differently are two",
+        &["jsonb", "interval", "interval[]", "float8[]", "numeric[]"],
+        &["BY ROW(", "DISTINCT (v"],
+    ),
+    ("equal documents that are spelled differently are two to grouping sets", &["jsonb"], &["CUBE"]),
+    ("arrays of documents and of rows are compared by their texts", &["jsonb", "pair", "tsvector"], &["ARRAY[v]", "ANY(ARRAY("]),
+    ("the greatest of rows is a text", &["pair"], &["greatest("]),
+];
+
 /// Why a statement of `every_type` may differ for a type, if it may.
 pub(crate) fn of_type(ty: &str, form: &str) -> Option<&'static str> {
-    let found = OF_TYPES.iter().find(|(_, types, words)| types.contains(&ty) && words.iter().any(|word| form.contains(word)));
+    among(OF_TYPES, ty, form)
+}
+
+/// Likewise one of `awkward_values`.
+pub(crate) fn of_awkward(ty: &str, form: &str) -> Option<&'static str> {
+    among(OF_AWKWARD, ty, form)
+}
+
+fn among(defects: Defects, ty: &str, form: &str) -> Option<&'static str> {
+    let found = defects.iter().find(|(_, types, words)| types.contains(&ty) && words.iter().any(|word| form.contains(word)));
     found.map(|(reason, ..)| *reason)
 }
 

@@ -6,14 +6,15 @@
 //!     QUIRE_RANDOM_GAPS=1      also those that run into defects which `known` lists
 //!
 //! Without them, a short run of fixed seeds. There are three tests: queries over many rows, sequences that change rows, and expressions
-//! over the ends of what types hold, whose errors count too. Two more stand by themselves: `stacks` puts sorts, limits and windows above each
-//! other, and `every_type` has fixed statements for all types.
+//! over the ends of what types hold, whose errors count too. Three more stand by themselves: `stacks` puts sorts, limits and windows above each
+//! other, `every_type` has fixed statements for all types, and `awkward_values` sorts, groups and joins what is hard to compare.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
 //! answers differ, `known` and `unevaluated` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they
 //! differ in the same way, and `findings` tells what is left as SQL that can be run by hand.
 
+mod awkward_values;
 mod case;
 mod changes;
 mod compare;
@@ -92,6 +93,11 @@ async fn every_type() -> Result<()> {
 #[tokio::test]
 async fn stacks() -> Result<()> {
     stacks::run(Length::of(1000)?).await
+}
+
+#[tokio::test]
+async fn awkward_values() -> Result<()> {
+    awkward_values::run(Length::of(600)?).await
 }
 
 /// Where a run begins and ends.

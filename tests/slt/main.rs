@@ -144,6 +144,7 @@ files! {
     schemas,
     select_aggregates,
     select_ambiguous_names,
+    select_awkward_values,
     select_basics,
     select_bracketed_namesakes,
     select_chosen_rows,

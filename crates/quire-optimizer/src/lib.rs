@@ -70,8 +70,11 @@ pub use physical_rules::{PhysicalRule, is_less_known, physical_rules, rules_of_r
 mod ordered_grouping;
 pub use ordered_grouping::LeafInOrder;
 
+mod ordered_bytes;
+pub use ordered_bytes::ordered_bytes;
+
 mod recursion;
-pub use recursion::{Recursion, is_recursion};
+pub use recursion::{EqualBy, Recursion, is_recursion};
 
 mod shared_subplans;
 pub use shared_subplans::{SameLeaf, SharedSubplans, is_shared};

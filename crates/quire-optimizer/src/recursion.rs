@@ -10,6 +10,7 @@ mod join;
 mod lookup;
 mod plan;
 mod rows;
+mod seen;
 mod steps;
 mod table;
 
@@ -18,7 +19,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use arrow::datatypes::{Schema, SchemaRef};
+use arrow::array::ArrayRef;
+use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
@@ -31,18 +33,21 @@ use quire_walk::Walk;
 
 use exec::RecursionExec;
 
+/// What UNION compares in the place of a column's values: the same for those that are equal.
+pub type EqualBy = fn(&Field, &ArrayRef) -> Result<ArrayRef>;
+
 /// The rule. It must run last: others know DataFusion's operator.
 #[derive(Debug)]
-pub struct Recursion;
+pub struct Recursion(pub EqualBy);
 
 impl PhysicalOptimizerRule for Recursion {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         if !plan.exists(|node| Ok(node.is::<RecursiveQueryExec>()))? {
             return Ok(plan);
         }
-        plan.transform_up(
-            |node| Ok(RecursionExec::of(&node).map_or_else(|| Transformed::no(node), |exec| Transformed::yes(Arc::new(exec)))),
-        )
+        plan.transform_up(|node| {
+            Ok(RecursionExec::of(&node, self.0).map_or_else(|| Transformed::no(node), |exec| Transformed::yes(Arc::new(exec))))
+        })
         .data()
     }
 

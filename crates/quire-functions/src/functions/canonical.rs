@@ -45,6 +45,11 @@ pub fn has_twin_parts(ty: &DataType) -> bool {
     matches!(ty, DataType::Struct(parts) if !is_range(ty) && parts.iter().any(|part| has_twins(part.data_type())))
 }
 
+/// Whether the items of an array are.
+pub fn has_twin_items(ty: &DataType) -> bool {
+    matches!(ty, DataType::List(item) if has_twins(item.data_type()))
+}
+
 /// Whether equal values of a type may be shown with different digits.
 pub fn shows_digits(ty: &DataType) -> bool {
     is_exact(ty) || range_of_numbers(ty).is_some() || matches!(ty, DataType::List(item) if is_exact(item.data_type()))
@@ -81,7 +86,7 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
             }
             Arc::new(out.finish())
         }
-        DataType::List(item) if is_exact(item.data_type()) => {
+        ty if has_twin_items(ty) => {
             let (item, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
             Arc::new(ListArray::new(item, offsets, canonical_array(&items), nulls))
         }

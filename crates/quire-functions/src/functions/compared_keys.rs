@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, StringViewArray};
-use arrow::datatypes::{DataType, IntervalMonthDayNanoType};
+use arrow::datatypes::{DataType, Field, IntervalMonthDayNanoType};
+use datafusion::common::Result;
 use datafusion::logical_expr::Expr;
 use quire_types::SqlType;
 
-use super::canonical::{canonical_array, has_twins};
+use super::canonical::{as_compared, canonical_array, has_twins};
 use super::citext::{citext_key, citext_keys};
 use super::hstore::{hstore_key, hstore_keys};
 use super::jsonb::{jsonb_key, jsonb_keys};
@@ -25,6 +26,14 @@ pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
         SqlType::Tsquery => tsquery_key(expr),
         SqlType::Composite(_) => row_key(expr),
         _ => jsonb_key(expr),
+    }
+}
+
+/// A column of any type as it is told whether two values are equal.
+pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
+    match SqlType::of_field(field).filter(|ty| ty.has_keys() && *column.data_type() == ty.arrow()) {
+        Some(ty) => Ok(compared_keys(column, ty)),
+        None => as_compared(column),
     }
 }
 

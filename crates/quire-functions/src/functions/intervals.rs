@@ -7,11 +7,13 @@ use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMont
 use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 
+use super::canonical::as_compared;
 use super::native::{Native, plain, sql_error};
 use crate::SqlError;
 use crate::values::interval::{comparison_key, scale};
 
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const LENGTH: DataType = DataType::Decimal128(38, 0);
 
 pub(super) fn udfs() -> [ScalarUDF; 4] {
     let span_and_number = |given: &[DataType]| (given.len() == 2).then(|| vec![INTERVAL, DataType::Float64]);
@@ -20,7 +22,18 @@ pub(super) fn udfs() -> [ScalarUDF; 4] {
         Native::udf("quire_interval_multiply", span_and_number, |_| plain(INTERVAL), |call| each(&call.arrays[0], &call.arrays[1], times)),
         Native::udf("quire_interval_divide", span_and_number, |_| plain(INTERVAL), |call| divide(&call.arrays[0], &call.arrays[1])),
         // Two intervals are equal when they are as long, a month being 30 days.
-        Native::udf("quire_interval_length", span, |_| plain(DataType::Decimal128(38, 0)), |call| lengths(&call.arrays[0])),
+        Native::udf(
+            "quire_interval_length",
+            |given| match given {
+                [DataType::List(_)] => Some(given.to_vec()),
+                _ => (given.len() == 1).then(|| vec![INTERVAL]),
+            },
+            |args| match args.arg_fields[0].data_type() {
+                DataType::List(_) => plain(DataType::new_list(LENGTH, true)),
+                _ => plain(LENGTH),
+            },
+            |call| as_compared(&call.arrays[0]),
+        ),
         Native::udf(
             "quire_interval_negate",
             span,
@@ -40,7 +53,7 @@ pub(super) fn lengths(spans: &ArrayRef) -> Result<ArrayRef> {
     Ok(Arc::new(lengths.with_precision_and_scale(38, 0)?))
 }
 
-/// How long an interval is: the same for those that are equal.
+/// How long an interval is, or each of an array: the same for those that are equal.
 pub fn interval_length(expr: Expr) -> Expr {
     let [_, _, length, _] = udfs();
     length.call(vec![expr])

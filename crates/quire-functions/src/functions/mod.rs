@@ -23,7 +23,7 @@ mod cast;
 pub use cast::{CAST, cast_scalar, udf as cast_udf, written_scale};
 
 mod canonical;
-pub use canonical::{CANONICAL, as_compared, canonical, canonical_array, has_twin_parts, has_twins, shows_digits};
+pub use canonical::{CANONICAL, as_compared, canonical, canonical_array, has_twin_items, has_twin_parts, has_twins, shows_digits};
 
 mod arithmetic;
 pub use arithmetic::{common, quotient_of_literals};
@@ -38,6 +38,8 @@ mod unary_signs;
 
 mod intervals;
 pub use intervals::interval_length;
+mod interval_extremes;
+pub use interval_extremes::interval_extreme;
 mod interval_sums;
 pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
 
@@ -109,7 +111,7 @@ pub use subscripts::{SLICES, SUBSCRIPTS, Subscripts};
 mod citext;
 pub use citext::{citext_extreme, citext_key, udfs as citext_functions};
 mod compared_keys;
-pub use compared_keys::{compared_key, compared_keys, is_spelled_once, key_type, one_spelling};
+pub use compared_keys::{compared_key, compared_keys, equal_by, is_spelled_once, key_type, one_spelling};
 mod term_conditions;
 pub use term_conditions::{Indexed, has_terms, postings};
 mod document_parts;

@@ -12,14 +12,14 @@
 //!   come too late, by the keys that are left.
 //! - A column counts as constant behind a condition that leaves it one value between the least and the greatest of what is there by the statistics,
 //!   also where these are estimates; and for a kept plan there may be others the next time, as there may be another condition.
-//! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are, or where the key is a constant.
-//!   Each set has NULL for what it lacks.
+//! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are, or where the key is a constant;
+//!   keys that have become the same expression count as equal. Each set has NULL for what it lacks.
 //! - Behind a sort with a limit, rows count as sorted by what is computed of its keys (`j <= 1`), until later rules have moved the limit. A window
 //!   whose partitions go by that then fails as it starts.
 //! - What is grouped by is a key of the groups, by the places of its columns. Behind a projection or another grouping, whatever has come to those
 //!   places counts as the key (`SELECT rank() OVER (…), g … GROUP BY g`), and rows that are sorted by it as sorted by anything after it.
 //!
-//! Such an input of a join, union, grouping, projection or window, such a window and such a filter get an operator above them of which less is known. It stays in the
+//! Such an input of a join, union, grouping, projection or window, such a window, such sets and such a filter get an operator above them of which less is known. It stays in the
 //! plan, since other operators decide by what they know of their input whenever they are made anew.
 
 use std::fmt;
@@ -113,7 +113,7 @@ fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
 
 /// The node with less known of it, or of its inputs. These have been looked at before.
 fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
-    if has_constant_in_sets(&node) {
+    if has_sets(&node) {
         let node = with_inputs_hidden(node, orders)?.data;
         return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::All)?) as Arc<dyn ExecutionPlan>));
     }
@@ -123,9 +123,8 @@ fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Ar
     with_inputs_hidden(node, orders)
 }
 
-fn has_constant_in_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
-    let keys = node.downcast_ref::<AggregateExec>().map(AggregateExec::group_expr);
-    keys.is_some_and(|keys| keys.has_grouping_set() && keys.expr().iter().any(|(key, _)| collect_columns(key).is_empty()))
+fn has_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.downcast_ref::<AggregateExec>().is_some_and(|groups| groups.group_expr().has_grouping_set())
 }
 
 fn with_inputs_hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
@@ -163,7 +162,7 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>>
         return vec![Some(hidden); union.inputs().len()];
     } else if let Some(groups) = node.downcast_ref::<AggregateExec>() {
         let keys = groups.group_expr().expr().iter().map(|(key, _)| key);
-        return vec![groups.group_expr().has_grouping_set().then_some(Hidden::All).or_else(|| moved_keys(groups.input(), keys, orders))];
+        return vec![has_sets(node).then_some(Hidden::All).or_else(|| moved_keys(groups.input(), keys, orders))];
     } else if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
         return vec![moved_keys(projection.input(), projection.expr().iter().map(|column| &column.expr), orders)];
     } else if let Some((functions, input)) = window_of(node) {

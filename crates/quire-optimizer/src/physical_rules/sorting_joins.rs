@@ -3,7 +3,7 @@
 //! DataFusion 55.2 (`SortMergeJoinExec`) moves a projection into the inputs of such a join, and its condition goes on reading the columns in their
 //! old places. It ignores a condition that reads no column, such as `random() < 0.1` or a subquery's value. And of an outer join it gives
 //! the condition the NULLs that stand for a missing row, and fails where the column is NOT NULL. For IN and EXISTS it cannot compare
-//! a `timestamptz` or a `time` with one of the batch before.
+//! a `timestamptz`, a `time`, an array, a range or NaN with one of the batch before.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{JoinSide, Result};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::CastExpr;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::SortMergeJoinExec;
@@ -20,7 +20,7 @@ use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
 use quire_walk::Walk;
 
 use super::PhysicalRule;
-use crate::barrier;
+use crate::{barrier, ordered_bytes};
 
 /// DataFusion's rule that pushes projections down.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl PhysicalOptimizerRule for BesideSortingJoins {
         if !plan.exists(|node| Ok(node.is::<SortMergeJoinExec>()))? {
             return self.0.optimize(plan, config);
         }
-        let plan = plan.transform_up(mended).data()?;
+        let plan = plan.transform_up(|node| mended(node, config)).data()?;
         barrier::removed(self.0.optimize(barrier::raised(plan, |node| node.is::<SortMergeJoinExec>())?, config)?)
     }
 
@@ -44,11 +44,12 @@ impl PhysicalOptimizerRule for BesideSortingJoins {
     }
 }
 
-fn mended(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+fn mended(node: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let Some(join) = node.downcast_ref::<SortMergeJoinExec>() else { return Ok(Transformed::no(node)) };
     let (left, right) = (join.left.clone(), join.right.clone());
     let condition = join.filter.as_ref().map(|condition| with_columns(condition, &left.schema())).transpose()?;
-    let keys = join.on.iter().map(|(one, other)| Ok((comparable(one, &left.schema())?, comparable(other, &right.schema())?)));
+    let keys =
+        join.on.iter().map(|(one, other)| Ok((comparable(one, &left.schema(), config)?, comparable(other, &right.schema(), config)?)));
     let keys = keys.collect::<Result<_>>()?;
     let join = SortMergeJoinExec::try_new(left, right, keys, condition, join.join_type, join.sort_options.clone(), join.null_equality)?;
     Ok(Transformed::yes(Arc::new(join)))
@@ -65,10 +66,13 @@ fn with_columns(condition: &JoinFilter, left: &Schema) -> Result<JoinFilter> {
     Ok(JoinFilter::new(condition.expression().clone(), columns, Arc::new(Schema::new(fields))))
 }
 
-/// A key that is a time, as its number.
-fn comparable(key: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
+/// A key that is a time, as its number; others of those types as bytes.
+fn comparable(key: &Arc<dyn PhysicalExpr>, schema: &Schema, config: &ConfigOptions) -> Result<Arc<dyn PhysicalExpr>> {
     Ok(match key.data_type(schema)? {
         DataType::Timestamp(_, Some(_)) | DataType::Time64(_) => Arc::new(CastExpr::new(key.clone(), DataType::Int64, None)),
+        ty if ty.is_floating() || ty.is_nested() => {
+            Arc::new(ScalarFunctionExpr::try_new(ordered_bytes(), vec![key.clone()], schema, Arc::new(config.clone()))?)
+        }
         _ => key.clone(),
     })
 }

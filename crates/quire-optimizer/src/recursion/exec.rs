@@ -15,26 +15,27 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, Distribution, Exec
 use futures::stream;
 
 use super::steps::Steps;
-use super::{WorkColumns, readers};
+use super::{EqualBy, WorkColumns, readers};
 
 /// Stands for DataFusion's operator, of which it has everything but how it runs.
 pub(super) struct RecursionExec {
     query: Arc<RecursiveQueryExec>,
+    equal_by: EqualBy,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl RecursionExec {
     /// `None` for other operators, and for terms whose columns cannot be told from those of the steps.
-    pub(super) fn of(node: &Arc<dyn ExecutionPlan>) -> Option<RecursionExec> {
+    pub(super) fn of(node: &Arc<dyn ExecutionPlan>, equal_by: EqualBy) -> Option<RecursionExec> {
         let query = node.downcast_ref::<RecursiveQueryExec>()?;
         let mut found = vec![];
         readers(query.recursive_term(), query.name(), &mut found);
         let schema = query.properties().eq_properties.schema();
-        found.into_iter().all(|work| WorkColumns::of(work, schema).is_some()).then(|| RecursionExec::new(query.clone()))
+        found.into_iter().all(|work| WorkColumns::of(work, schema).is_some()).then(|| RecursionExec::new(query.clone(), equal_by))
     }
 
-    fn new(query: RecursiveQueryExec) -> RecursionExec {
-        RecursionExec { query: Arc::new(query), metrics: ExecutionPlanMetricsSet::new() }
+    fn new(query: RecursiveQueryExec, equal_by: EqualBy) -> RecursionExec {
+        RecursionExec { query: Arc::new(query), equal_by, metrics: ExecutionPlanMetricsSet::new() }
     }
 }
 
@@ -67,7 +68,7 @@ impl ExecutionPlan for RecursionExec {
         let query = replace_children_if_necessary(self.query.clone(), children)?;
         let query = query.downcast_ref::<RecursiveQueryExec>();
         let query = query.ok_or_else(|| DataFusionError::Internal("an operator with other children is another operator".into()))?;
-        Ok(Arc::new(RecursionExec::new(query.clone())))
+        Ok(Arc::new(RecursionExec::new(query.clone(), self.equal_by)))
     }
 
     fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
@@ -91,7 +92,7 @@ impl ExecutionPlan for RecursionExec {
             return Err(DataFusionError::Internal(format!("a recursion has one partition, not {partition}")));
         }
         let rows = MetricBuilder::new(&self.metrics).output_rows(partition);
-        let steps = Steps::new(&self.query, context)?;
+        let steps = Steps::new(&self.query, self.equal_by, context)?;
         let batches = stream::try_unfold(steps, move |mut steps| {
             let rows = rows.clone();
             async move {

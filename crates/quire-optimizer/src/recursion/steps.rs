@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
-use arrow::compute::{BatchCoalescer, concat_batches, filter_record_batch};
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::{BatchCoalescer, concat_batches};
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::aggregates::group_values::{GroupValues, new_group_values};
-use datafusion::physical_plan::aggregates::order::GroupOrdering;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use futures::StreamExt;
 
+use super::EqualBy;
 use super::plan::PlannedTerm;
 use super::rows::RowTerm;
+use super::seen::Seen;
 
 /// Rows of a batch: as many as other operators give at once.
 pub(super) const BATCH_ROWS: usize = 8192;
@@ -26,7 +26,7 @@ const BATCHES_AT_ONCE: usize = 256;
 /// batches in each step after that.
 const SMALL_BATCH_ROWS: usize = BATCH_ROWS / 8;
 /// By what the memory that steps hold is counted: not for each row.
-const MEMORY_STEP_BYTES: usize = 1 << 20;
+pub(super) const MEMORY_STEP_BYTES: usize = 1 << 20;
 
 /// A run of a recursive query.
 pub(super) struct Steps {
@@ -55,7 +55,7 @@ enum Term {
 }
 
 impl Steps {
-    pub(super) fn new(query: &RecursiveQueryExec, context: Arc<TaskContext>) -> Result<Steps> {
+    pub(super) fn new(query: &RecursiveQueryExec, equal_by: EqualBy, context: Arc<TaskContext>) -> Result<Steps> {
         let schema = query.properties().eq_properties.schema().clone();
         let planned = PlannedTerm::new(query, &schema, context.clone())?;
         let term = match RowTerm::of(query.recursive_term(), query.name(), &schema)? {
@@ -63,7 +63,7 @@ impl Steps {
             None => Term::Planned(planned),
         };
         let memory = MemoryConsumer::new("Recursion").register(context.memory_pool());
-        let seen = query.is_distinct().then(|| Seen::new(&schema, &memory)).transpose()?;
+        let seen = query.is_distinct().then(|| Seen::new(&schema, equal_by, &memory)).transpose()?;
         Ok(Steps {
             first: Some(query.static_term().execute(0, context)?),
             term,
@@ -143,7 +143,7 @@ impl Steps {
     /// New rows of this step.
     fn take_in(&mut self, mut batch: RecordBatch) -> Result<RecordBatch> {
         if let Some(seen) = &mut self.seen {
-            batch = seen.new_rows(batch)?;
+            batch = seen.new_rows(&self.schema, batch)?;
         }
         if batch.num_rows() > 0 {
             self.given_bytes += bytes(&batch);
@@ -205,40 +205,4 @@ fn bytes(batch: &RecordBatch) -> usize {
         _ => column.get_array_memory_size(),
     };
     batch.columns().iter().map(column).sum()
-}
-
-/// The rows that any step has given, for UNION.
-struct Seen {
-    rows: Box<dyn GroupValues>,
-    numbers: Vec<usize>,
-    memory: MemoryReservation,
-}
-
-impl Seen {
-    fn new(schema: &SchemaRef, memory: &MemoryReservation) -> Result<Seen> {
-        Ok(Seen { rows: new_group_values(schema.clone(), &GroupOrdering::None)?, numbers: vec![], memory: memory.new_empty() })
-    }
-
-    /// Without those that were there before. Rows are numbered as they come, so a new one has the next number.
-    fn new_rows(&mut self, batch: RecordBatch) -> Result<RecordBatch> {
-        let mut next = self.rows.len();
-        self.rows.intern(batch.columns(), &mut self.numbers)?;
-        if self.rows.len() == next + batch.num_rows() {
-            self.count_memory()?;
-            return Ok(batch);
-        }
-        let is_new = |number: &usize| {
-            let is_new = *number == next;
-            next += usize::from(is_new);
-            Some(is_new)
-        };
-        let new: BooleanArray = self.numbers.iter().map(is_new).collect();
-        self.count_memory()?;
-        Ok(filter_record_batch(&batch, &new)?)
-    }
-
-    fn count_memory(&mut self) -> Result<()> {
-        let bytes = self.rows.size().next_multiple_of(MEMORY_STEP_BYTES);
-        if bytes == self.memory.size() { Ok(()) } else { self.memory.try_resize(bytes) }
-    }
 }

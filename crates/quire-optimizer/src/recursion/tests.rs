@@ -15,7 +15,7 @@ use super::rows::RowTerm;
 async fn context(with_rule: bool) -> SessionContext {
     let mut rules = PhysicalOptimizer::new().rules;
     if with_rule {
-        rules.push(Arc::new(Recursion));
+        rules.push(Arc::new(Recursion(|_, column| Ok(column.clone()))));
     }
     let config = SessionConfig::new().with_target_partitions(2);
     let state = SessionStateBuilder::new().with_default_features().with_config(config).with_physical_optimizer_rules(rules).build();

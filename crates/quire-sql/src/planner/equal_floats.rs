@@ -16,7 +16,9 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SortExpr, lit, when,
 };
-use quire_functions::functions::{CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twin_parts, has_twins, shows_digits};
+use quire_functions::functions::{
+    CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twin_items, has_twin_parts, has_twins, shows_digits,
+};
 use quire_optimizer::{contains_node, varies};
 use quire_walk::{PlanWalk, Walk};
 
@@ -31,7 +33,7 @@ const SORT_KEY: SortKey = SortKey { is_for: is_float, of: |expr, _| one(expr) };
 
 /// The plan with such keys and comparisons.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let has_floats = |fields: &Fields| fields.iter().any(|field| has_twins(field.data_type()));
+    let has_floats = |fields: &Fields| fields.iter().any(|field| may_be_twins(field.data_type()));
     let filters_floats = |node: &LogicalPlan| match node {
         LogicalPlan::TableScan(scan) => !scan.filters.is_empty() && has_floats(scan.source.schema().fields()),
         _ => false,
@@ -81,7 +83,16 @@ fn input_schema(node: &LogicalPlan) -> Result<DFSchema> {
 }
 
 fn is_float(expr: &Expr, schema: &DFSchema) -> bool {
-    expr.get_type(schema).is_ok_and(|ty| has_twins(&ty))
+    expr.get_type(schema).is_ok_and(|ty| may_be_twins(&ty))
+}
+
+fn may_be_twins(ty: &DataType) -> bool {
+    has_twins(ty) || has_twin_items(ty) || has_twin_parts(ty)
+}
+
+/// Whether a group has to show one of its values as it is.
+fn is_shown(ty: &DataType) -> bool {
+    shows_digits(ty) || has_twin_parts(ty)
 }
 
 /// One value for all that are equal. Constants are computed here.
@@ -132,8 +143,8 @@ fn with_one_value(expr: Expr, schema: &DFSchema, stored: &Stored) -> Result<Tran
             })
         }
         Expr::InList(InList { expr, list, negated }) if is_float(&expr, schema) => {
-            let has_digits = expr.get_type(schema).is_ok_and(|ty| shows_digits(&ty));
-            let is_stored = !has_digits && matches!(&*expr, Expr::Column(column) if stored.has(column));
+            let is_stored =
+                expr.get_type(schema).is_ok_and(|ty| ty.is_floating()) && matches!(&*expr, Expr::Column(column) if stored.has(column));
             let mut list: Vec<Expr> = list.into_iter().map(one).collect();
             if is_stored {
                 list.extend(list.iter().find_map(other_zero));
@@ -251,8 +262,11 @@ fn keyed(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         LogicalPlan::Sort(mut sort) => {
             let schema = sort.input.schema().clone();
-            // Which of the equal ones comes first is all the same, if nothing else orders them.
-            let is_alone = |sorted: &SortExpr| matches!(&sorted.expr, Expr::Column(column) if is_stored(&sort.input, column));
+            // Which of the equal ones comes first is all the same, if nothing else orders them: as the next item of an array does.
+            let is_alone = |sorted: &SortExpr| {
+                matches!(&sorted.expr, Expr::Column(column) if is_stored(&sort.input, column))
+                    && sorted.expr.get_type(&schema).is_ok_and(|ty| !ty.is_nested())
+            };
             if matches!(sort.expr.as_slice(), [sorted] if is_alone(sorted)) {
                 return Ok(Transformed::no(LogicalPlan::Sort(sort)));
             }
@@ -289,11 +303,12 @@ fn with_extremes(mut aggregate: Aggregate) -> Result<Aggregate> {
 /// Aggregates with several keys to order by, of which a later one decides between equal values of one before. DISTINCT ON is such, too.
 fn with_ties(mut aggregate: Aggregate) -> Transformed<Aggregate> {
     let names = NamePreserver::new_for_projection();
+    let is_nested = |key: &SortExpr| key.expr.get_type(aggregate.input.schema()).is_ok_and(|ty| ty.is_nested());
     let mut is_changed = false;
     for function in &mut aggregate.aggr_expr {
         if let Expr::AggregateFunction(mut call) = function.clone().unalias()
             && !call.params.distinct
-            && call.params.order_by.len() > 1
+            && (call.params.order_by.len() > 1 || call.params.order_by.iter().any(is_nested))
             && SORT_KEY.order(&mut call.params.order_by, aggregate.input.schema())
         {
             (*function, is_changed) = (names.save(function).restore(Expr::AggregateFunction(call)), true);
@@ -310,8 +325,9 @@ fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     }
     let is_distinct = |expr: &Expr| match expr.clone().unalias() {
         Expr::AggregateFunction(call) if call.params.distinct => {
-            let is_row = |arg: &Expr| call.func.name() == "count" && arg.get_type(&schema).is_ok_and(|ty| has_twin_parts(&ty));
-            call.params.args.iter().any(|arg| is_key(arg) || is_row(arg))
+            // Others show the rows.
+            let is_plain = |arg: &Expr| call.func.name() == "count" || !arg.get_type(&schema).is_ok_and(|ty| has_twin_parts(&ty));
+            call.params.args.iter().any(|arg| is_key(arg) && is_plain(arg))
         }
         _ => false,
     };
@@ -325,7 +341,7 @@ fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     };
     let Aggregate { input, group_expr, aggr_expr, schema: columns, .. } = aggregate;
     // Of equal numerics one is shown with the digits that it has.
-    let has_digits = |key: &Expr| key.get_type(&schema).is_ok_and(|ty| shows_digits(&ty));
+    let has_digits = |key: &Expr| key.get_type(&schema).is_ok_and(|ty| is_shown(&ty));
     let shown = |(at, key): (usize, &Expr)| has_digits(key).then(|| (at, min(key.clone().unalias()).alias(format!("{SHOWN}{at}"))));
     let shown: Vec<(usize, Expr)> = group_expr.iter().enumerate().filter_map(shown).collect();
     let groups = group_expr.into_iter().map(|key| if is_key(&key) { changed(key, &|key| one(key.unalias())) } else { key }).collect();
@@ -368,7 +384,7 @@ fn of_sets(mut aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     if keys.is_empty() {
         return Ok(Transformed::no(LogicalPlan::Aggregate(aggregate)));
     }
-    let has_digits = |key: &&Column| Expr::Column((*key).clone()).get_type(&schema).is_ok_and(|ty| shows_digits(&ty));
+    let has_digits = |key: &&Column| Expr::Column((*key).clone()).get_type(&schema).is_ok_and(|ty| is_shown(&ty));
     let mut shown: Vec<Column> = vec![];
     for key in keys.iter().filter(has_digits) {
         if !shown.contains(key) {

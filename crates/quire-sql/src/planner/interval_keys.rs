@@ -12,8 +12,10 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, NullTreatment};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, binary_expr, when};
-use quire_functions::functions::interval_length;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, binary_expr, when,
+};
+use quire_functions::functions::{interval_extreme, interval_length, over_frames};
 use quire_optimizer::{contains_node, varies};
 use quire_walk::{PlanWalk, Walk};
 
@@ -49,15 +51,19 @@ pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     Ok(expr.transform_up(|expr| looked_up(expr, schema))?.data)
 }
 
+/// Or an array of them.
 fn is_interval(ty: &DataType) -> bool {
-    matches!(ty, DataType::Interval(_))
+    match ty {
+        DataType::List(item) => is_interval(item.data_type()),
+        ty => matches!(ty, DataType::Interval(_)),
+    }
 }
 
 fn is_key(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|ty| is_interval(&ty))
 }
 
-/// `x IN (…)`, ANY and ALL, `CASE x WHEN …`, `nullif`, and comparisons that the planner has made: those that a query writes have the lengths from
+/// `x IN (…)`, ANY and ALL, `CASE x WHEN …`, `nullif`, the extremes of a window, and comparisons that the planner has made: those that a query writes have the lengths from
 /// the start.
 fn looked_up(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     Ok(match expr {
@@ -87,6 +93,12 @@ fn looked_up(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             let null = Expr::Literal(ScalarValue::try_from(&value.get_type(schema)?)?, None);
             let is_same = interval_length(value.clone()).eq(interval_length(other.clone()));
             Transformed::yes(when(is_same, null).otherwise(value.clone())?)
+        }
+        Expr::WindowFunction(mut window)
+            if matches!(window.fun.name(), "min" | "max") && window.params.args.iter().all(|arg| is_key(arg, schema)) =>
+        {
+            window.fun = WindowFunctionDefinition::AggregateUDF(over_frames(interval_extreme(window.fun.name() == "max")));
+            Transformed::yes(Expr::WindowFunction(window))
         }
         other => Transformed::no(other),
     })

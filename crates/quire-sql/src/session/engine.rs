@@ -223,6 +223,7 @@ fn physical_plan<'a>(
         let plan = crate::planner::equal_floats::apply(plan)?;
         let plan = crate::planner::comparison_keys::apply(plan)?;
         let plan = crate::planner::interval_keys::apply(plan)?;
+        let plan = crate::planner::nested_comparisons::apply(plan)?;
         let plan = crate::planner::nested_nulls::apply(plan)?;
         let plan = crate::planner::calendar_frames::apply(plan, session.config_options().execution.time_zone.as_deref())?;
         let plan = crate::planner::dates_and_times::apply(plan)?;
@@ -261,7 +262,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     rules.insert(place, Arc::new(DocumentParts));
     rules.push(Arc::new(IndexOrder));
     rules.push(Arc::new(JoinKeys));
-    rules.push(Arc::new(quire_optimizer::Recursion));
+    rules.push(Arc::new(quire_optimizer::Recursion(quire_functions::functions::equal_by)));
     rules.push(Arc::new(Attend));
     physical_until_cancelled(rules)
 }

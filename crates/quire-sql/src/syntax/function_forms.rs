@@ -102,7 +102,7 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
             *expr = call(name, vec![value]);
         }
         Expr::BinaryOp { left, op: BinaryOperator::Overlaps, right } => {
-            let (Expr::Tuple(one), Expr::Tuple(other)) = (left.as_mut(), right.as_mut()) else { return Ok(()) };
+            let (Some(mut one), Some(mut other)) = (row_items(left), row_items(right)) else { return Ok(()) };
             for (side, name) in [(&one, "left"), (&other, "right")] {
                 if side.len() != 2 {
                     return Err(SqlError::syntax(format!("wrong number of parameters on {name} side of OVERLAPS expression")));

@@ -155,10 +155,6 @@ impl VisitorMut for Rewriter {
         function_forms::attributes_as_subscripts(expr);
         if let Expr::Cast { expr: inner, data_type, .. } = expr {
             exact_literal(inner, data_type);
-            // The planner takes only columns and constants in a row without ROW.
-            if let Expr::Tuple(items) = inner.as_mut() {
-                **inner = call("row", std::mem::take(items));
-            }
         }
         if let Expr::BinaryOp { op, .. } = expr {
             operator_forms::unqualify(op);
@@ -182,6 +178,12 @@ impl VisitorMut for Rewriter {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
         self.within -= 1;
+        // Of a row without ROW the planner takes only columns and constants, and forgets their types.
+        if let Expr::Tuple(items) = expr
+            && !items.is_empty()
+        {
+            *expr = call("row", std::mem::take(items));
+        }
         outer_columns::name(expr, &self.relations);
         operator_forms::match_own_patterns(expr);
         self.calls_users |= matches!(&*expr, Expr::Function(call) if user_calls::called(&call.name).is_some());

@@ -1,0 +1,130 @@
+//! Sorts, groups, joins and windows over values that are hard to compare, of each type, in small batches: equal ones that are spelled differently,
+//! the ends of what a type holds, NULLs within arrays and rows. An operator may compare otherwise between batches than within one.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use quire_tests::{Quire, Random};
+
+use crate::compare::{Reading, difference};
+use crate::findings::shown;
+use crate::sending::Sent;
+use crate::servers::{Outcome, Servers};
+use crate::{Length, known};
+
+const FORMS: &str = include_str!("awkward_values.sql");
+
+const DEFINED: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok', 'happy'); CREATE TYPE pair AS (a int, b text)";
+
+/// They come in three commits.
+const ROWS: usize = 90;
+
+/// Statements over one table.
+const ROUND: u64 = 20;
+
+/// Each with its values, between bars.
+const TYPES: &[(&str, &str)] = &[
+    ("int2", "-32768|32767|0|1|-1"),
+    ("int8", "-9223372036854775808|9223372036854775807|0|5"),
+    ("numeric", "1|1.0|1.00|NaN|-0.5|1e40|0|10|9.99|-1e-20|Infinity|-Infinity"),
+    ("numeric(8,2)", "1|-1|0|999999.99|10|9.99"),
+    ("float4", "0|-0|NaN|-NaN|inf|-inf|1.5|1e-40"),
+    ("float8", "0|-0|NaN|-NaN|inf|-inf|1.5|-1.5"),
+    ("bool", "t|f"),
+    ("text", "|a|a |A|é|a very long text indeed 1|a very long text indeed 2|z"),
+    ("char(3)", "|a|a |a\t|b| a"),
+    ("bytea", "\\x|\\x00|\\x0000|\\xff|\\x7f80"),
+    ("date", "infinity|-infinity|2020-01-01|0001-01-01 BC|5874897-12-31"),
+    ("time", "00:00|24:00|12:00:00.000001"),
+    ("timetz", "12:00+01|11:00+00|23:00-12|00:00+14|12:00+00"),
+    ("timestamp", "infinity|-infinity|2020-01-01|1969-12-31 23:59:59.999999"),
+    ("timestamptz", "infinity|-infinity|2020-01-01+00|2019-12-31 19:00-05|1800-01-01"),
+    ("interval", "1 mon|30 days|720 hours|31 days|-1 day|1 mon -31 days|0|1 day|25 hours"),
+    ("uuid", "00000000-0000-0000-0000-000000000001|ffffffff-0000-0000-0000-00000000000a|80000000-0000-0000-0000-00000000000a"),
+    ("jsonb", "1|1.0|null|true|\"a\"|[]|[1]|[null]|{}|{\"a\":1}|{\"a\":1.0}|10|9|[1,2]|[3]"),
+    ("inet", "10.0.0.9|10.0.0.10/8|10.0.0.10|::1|9.0.0.0/8|10.0.0.0/7"),
+    ("macaddr", "00:00:00:00:00:01|ff:00:00:00:00:0a"),
+    ("int4[]", "{}|{NULL}|{1}|{1,NULL}|{1,2}|{NULL,1}|{2}|{-1}"),
+    ("text[]", "{}|{NULL}|{\"\"}|{a}|{a,NULL}|{a,b}|{ab}"),
+    ("numeric[]", "{1}|{1.0}|{NULL}|{10}|{9}|{NaN}|{}|{-1}"),
+    ("float8[]", "{0}|{-0}|{NaN}|{-NaN}|{NULL}|{1}|{-inf}"),
+    ("interval[]", "{1 mon}|{30 days}|{31 days}|{NULL}|{1000 hours}"),
+    ("mood", "sad|ok|happy"),
+    ("mood[]", "{sad}|{happy}|{ok,NULL}|{ok,sad}|{NULL}"),
+    ("pair", "(1,a)|(1,)|(,a)|(,)|(10,a)|(9,b)|(1,\"\")"),
+    ("int4range", "empty|[1,3)|(,3)|[1,)|(,)|[1,2]|[-5,9)|[10,11)"),
+    ("numrange", "empty|[1,3)|[1.0,3)|(1,3)|[1,3]|(,3)|[10,11)|[9,11)"),
+    ("money", "-1|0|22|3"),
+    ("varbit", "|0|00|1|01|10"),
+    ("oid", "1|4294967295|2147483648"),
+    ("tsvector", "a|b c|a:1||z"),
+    ("name", "a|b|B"),
+];
+
+pub(crate) async fn run(mut length: Length) -> Result<()> {
+    let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
+    let mut servers = Servers::start(quire.start().await?).await?;
+    servers.on_both(DEFINED).await?;
+    let forms: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with("--")).collect();
+    let (mut cases, mut found) = (0, 0);
+    'rounds: for seed in length.first_seed.. {
+        let (ty, values) = TYPES[seed as usize % TYPES.len()];
+        let values: Vec<String> = values.split('|').map(|value| format!("'{value}'::{ty}")).collect();
+        load(&mut servers, ty, &values, &mut Random::new(seed, 0)).await?;
+        servers.cut_rows(seed).await?;
+        for number in 1..=ROUND {
+            let mut random = Random::new(seed, number);
+            let form = *random.pick(&forms);
+            let sent = Sent { sql: drawn(form, &values, &mut random), parameters: vec![], simple: true };
+            // Not every type has an order, a `min`, or arrays.
+            if let (None, theirs @ Outcome::Answer(_)) = (known::of_awkward(ty, form), servers.theirs(&sent).await) {
+                let ours = servers.ours(&sent).await?;
+                if difference(&theirs, &ours, Reading { ordered: true, errors: true }).is_some() {
+                    found += 1;
+                    println!("-- FAMILY=awkward_values SEED={seed} COUNT={number}, of {ty}\n{};", sent.sql);
+                    println!("-- PostgreSQL: {}\n-- Quire: {}\n", shown(&theirs), shown(&ours));
+                }
+                cases += 1;
+            }
+            if length.is_over(cases) {
+                break 'rounds;
+            }
+        }
+    }
+    println!("{cases} cases, {found} differ");
+    ensure!(found == 0, "answers are wrong");
+    Ok(())
+}
+
+/// Some values come in runs that are longer than a batch.
+async fn load(servers: &mut Servers, ty: &str, values: &[String], random: &mut Random) -> Result<()> {
+    let index = if random.chance(50) { "; CREATE INDEX ON m (v)" } else { "" };
+    servers.on_both(&format!("DROP TABLE IF EXISTS m; CREATE TABLE m (id int PRIMARY KEY, g int, v {ty}){index}")).await?;
+    let mut rows = vec![];
+    while rows.len() < ROWS {
+        let value = if random.chance(12) { "NULL" } else { random.pick(values) };
+        for _ in 0..*random.pick(&[1, 1, 1, 2, 9]) {
+            rows.push(format!("({}, {}, {value})", rows.len() + 1, random.between(0, 2)));
+        }
+    }
+    for rows in rows[..ROWS].chunks(ROWS / 3) {
+        servers.on_both(&format!("INSERT INTO m VALUES {}", rows.join(", "))).await?;
+    }
+    Ok(())
+}
+
+/// The form with something for each of its names.
+fn drawn(form: &str, values: &[String], random: &mut Random) -> String {
+    let Some((before, (name, rest))) = form.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?))) else {
+        return form.to_string();
+    };
+    let choice = match name {
+        "value" => random.pick(values).clone(),
+        "id" => random.between(1, ROWS as u64).to_string(),
+        "count" => random.pick(&[1, 3, 12]).to_string(),
+        "direction" => random.pick(crate::forms::DIRECTIONS).to_string(),
+        "operator" => random.pick(&["<", "<=", ">", ">=", "<>", "="]).to_string(),
+        _ => unreachable!("there is no {{{name}}}"),
+    };
+    format!("{before}{choice}{}", drawn(rest, values, random))
+}
