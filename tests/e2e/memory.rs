@@ -93,6 +93,22 @@ async fn a_sort_with_a_long_limit_spills() -> Result<()> {
     quire.stop().await
 }
 
+/// The partitions merge their files at the same time, and what they give is merged, too.
+#[tokio::test]
+async fn a_sort_of_wide_rows_leaves_room_for_its_last_merge() -> Result<()> {
+    let mut quire = start("200MiB").await?;
+    let client = filled(&quire, 1).await?;
+    client
+        .batch_execute("CREATE TABLE wide AS SELECT i AS id, repeat(md5(i::text), 12) AS filler FROM generate_series(1, 300000) AS i")
+        .await?;
+    for divisor in [1000, 777, 13] {
+        let numbered = format!("SELECT filler, row_number() OVER (ORDER BY id % {divisor}, id) AS n FROM wide");
+        let row = client.query_one(&format!("SELECT max(n), max(length(filler)) FROM ({numbered}) AS q"), &[]).await?;
+        ensure!((row.get::<_, i64>(0), row.get::<_, i32>(1)) == (300_000, 384), "{row:?}");
+    }
+    quire.stop().await
+}
+
 /// The product gives the seven words as a batch 3,840 times, and they are in a page of 128 KiB. Each other table is smaller than the
 /// product before it, so it is the side that is kept.
 #[tokio::test]

@@ -377,6 +377,14 @@ pub(crate) fn prefer_sorting_joins(options: &mut ConfigOptions) {
     options.execution.target_partitions = options.execution.target_partitions.max(2);
 }
 
+/// Whoever has run out: a join that just fits leaves nothing for the functions above it.
+fn is_out_of_memory(error: &DataFusionError) -> bool {
+    match error.find_root() {
+        DataFusionError::External(error) => error.downcast_ref::<SqlError>().is_some_and(|error| error.code == "53200"),
+        root => matches!(root, DataFusionError::ResourcesExhausted(_)),
+    }
+}
+
 /// What `stream` gives. A hash join keeps one side in memory: when that has no room for it, and nothing was given yet, the query begins
 /// again with joins that sort, which spill.
 fn or_merged(
@@ -389,7 +397,7 @@ fn or_merged(
     let first = async move {
         let mut stream = stream;
         match stream.next().await {
-            Some(Err(error)) if matches!(error.find_root(), DataFusionError::ResourcesExhausted(_)) => {
+            Some(Err(error)) if is_out_of_memory(&error) => {
                 drop(stream);
                 let mut state = context.state();
                 released(state.runtime_env().memory_pool.as_ref()).await;

@@ -71,7 +71,11 @@ impl Engine {
             let budget = Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, cache);
             let consumers_shown = std::num::NonZeroUsize::new(5).expect("five is not zero");
             let pool = TrackConsumersPool::new(budget, consumers_shown);
-            let runtime = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(pool)).build_arc().map_err(datafusion_error)?;
+            let runtime = RuntimeEnvBuilder::new()
+                .with_memory_pool(Arc::new(pool))
+                .with_max_spill_merge_fan_in(files_merged(&options))
+                .build_arc()
+                .map_err(datafusion_error)?;
             mark_tasks();
             let functions = Functions::default();
             let (template, system) = template(&options, &runtime, &source, &functions)?;
@@ -173,6 +177,12 @@ impl Engine {
         register_moments(&context, &cell.moments, &cell.types);
         Ok(context)
     }
+}
+
+/// How many of its files a sort that has spilled merges at once. DataFusion takes as many as there is room for, and leaves none for the other
+/// partitions and for the merge of them all. A file takes four batches, and one more in what is merged: 32 MiB where rows have 800 bytes.
+fn files_merged(options: &EngineOptions) -> usize {
+    (options.memory_limit_bytes as usize / options.target_partitions.max(1) / (32 << 20)).max(2)
 }
 
 fn config(options: &EngineOptions) -> SessionConfig {
