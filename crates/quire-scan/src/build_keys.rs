@@ -26,6 +26,7 @@ const NUMBERS_FREE: usize = 1 << 19;
 pub struct BuildKeys {
     base: i64,
     numbers: usize,
+    /// Bits beyond the numbers are set, a whole word of them at least: it stands for all that is out of bounds.
     words: OnceLock<Vec<AtomicU64>>,
     /// Keys while they are few.
     few: Mutex<Vec<i64>>,
@@ -85,7 +86,8 @@ impl BuildKeys {
         if !has_memory(self.numbers.div_ceil(64) * size_of::<u64>()) {
             return self.give_up();
         }
-        let words = self.words.get_or_init(|| (0..self.numbers.div_ceil(64)).map(|_| AtomicU64::new(0)).collect());
+        let within = std::iter::repeat_n(0, self.numbers / 64);
+        let words = self.words.get_or_init(|| within.chain([u64::MAX << (self.numbers % 64), u64::MAX]).map(AtomicU64::new).collect());
         self.set(words, few.drain(..));
     }
 
@@ -140,17 +142,28 @@ impl BuildKeys {
         })
     }
 
-    /// A word of the result at a time, so that nothing but the key and its bit is loaded for a row.
+    /// A byte for each row, then 64 of them as a word. Without a branch: a loop with some takes up to 1.6 times as long, by where it lies in
+    /// the program.
     fn among<T: Copy + Into<i64>>(&self, words: &[AtomicU64], keys: &[T]) -> BooleanBuffer {
-        let (base, numbers) = (self.base, self.numbers);
-        // In the lowest bit.
-        let is_key = |key: T| match place(key.into(), base) {
-            place if place >= numbers => 1,
-            place => words.get(place / 64).map_or(0, |word| word.load(Ordering::Relaxed) >> (place % 64)),
+        let base = self.base;
+        let Some(last) = words.len().checked_sub(1) else {
+            return BooleanBuffer::collect_bool(keys.len(), |row| place(keys[row].into(), base) >= self.numbers);
         };
-        let word = |keys: &[T]| (keys.iter().fold(0, |word: u64, key| word >> 1 | is_key(*key) << 63) >> (64 - keys.len())).to_le();
+        let word = |keys: &[T]| {
+            let mut found = [0; 64];
+            for (found, key) in found.iter_mut().zip(keys) {
+                let place = place((*key).into(), base);
+                *found = u8::from(words[(place / 64).min(last)].load(Ordering::Relaxed) & (1 << (place % 64)) != 0);
+            }
+            u64::from_ne_bytes(std::array::from_fn(|byte| as_bits(found.as_chunks().0[byte])))
+        };
         BooleanBuffer::new(Buffer::from_vec(keys.chunks(64).map(word).collect()), 0, keys.len())
     }
+}
+
+/// Bytes that are 0 or 1, the first in the lowest bit: the product has each once in its highest byte.
+fn as_bits(bytes: [u8; 8]) -> u8 {
+    (u64::from_le_bytes(bytes).wrapping_mul(0x0102_0408_1020_4080) >> 56) as u8
 }
 
 /// The number of a key's bit; beyond all for one below the base.
@@ -183,7 +196,7 @@ mod tests {
         #[test]
         fn rows_with_keys_are_found(
             parts in prop::collection::vec(prop::collection::vec(prop::option::of(-20..60i32), 0..30), 1..4),
-            asked in prop::collection::vec(-30..90i32, 0..200),
+            asked in prop::collection::vec(-30..300i32, 0..200),
             (min, width) in (-10..10i64, 0..70i64),
         ) {
             let keys = BuildKeys::between(min, min + width, parts.len()).unwrap();
