@@ -173,7 +173,7 @@ impl Ready {
         let (What::Update { rows, .. } | What::Delete { rows }) = &self.what else { return None };
         let hashes = rows.named(parameters).filter(|_| rows.unique).and_then(|named| rows.key.hashes(&named.wanted).ok());
         let rows = hashes.into_iter().flatten().map(|hash| (self.table.id, rows.key.ordinal, hash)).collect();
-        Some(ChangedRows { table: self.table.id, rows })
+        Some(ChangedRows::new(self.table.id, rows))
     }
 
     /// Whether it selects by a unique key.

@@ -26,7 +26,7 @@ impl StatementContext {
             Statement::Insert(Insert { table: TableObject::TableName(name), on: Some(OnInsert::OnConflict(on)), .. }) => {
                 let table = self.known_table(name)?;
                 let rows = upserted(statement, on, &table).unwrap_or_default();
-                Some(ChangedRows { table: table.id, rows })
+                Some(ChangedRows::new(table.id, rows))
             }
             Statement::Update(update) => self.named_rows(&update.table, update.selection.as_ref()),
             Statement::Delete(Delete { from, selection, .. }) => {
@@ -35,7 +35,7 @@ impl StatementContext {
             }
             Statement::Merge(merge) => {
                 let TableFactor::Table { name, .. } = &merge.table else { return None };
-                Some(ChangedRows { table: self.known_table(name)?.id, rows: vec![] })
+                Some(ChangedRows::new(self.known_table(name)?.id, vec![]))
             }
             _ => None,
         }
@@ -48,7 +48,7 @@ impl StatementContext {
         let named = selection.and_then(|selection| RowsByKey::named_by(selection, &table, &alias)).filter(|named| named.unique);
         let hashes = named.and_then(|named| Some((named.key.ordinal, named.key.hashes(&named.wanted).ok()?)));
         let rows = hashes.map(|(ordinal, hashes)| hashes.into_iter().map(|hash| (table.id, ordinal, hash)).collect());
-        Some(ChangedRows { table: table.id, rows: rows.unwrap_or_default() })
+        Some(ChangedRows::new(table.id, rows.unwrap_or_default()))
     }
 
     fn known_table(&self, name: &ObjectName) -> Option<Arc<TableDef>> {

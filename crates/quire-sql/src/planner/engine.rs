@@ -18,6 +18,7 @@ use crate::planner::plan_cache::Plans;
 use crate::planner::statement_context::StatementContext;
 use crate::table::page_reader::PageColumns;
 use crate::transaction::databases::DatabaseViews;
+use crate::transaction::joint::Hosts;
 use crate::transaction::notifications::Listeners;
 use crate::transaction::open_sessions::OpenSessions;
 use crate::transaction::references::References;
@@ -31,6 +32,8 @@ pub struct Engine {
     pub(crate) source: Arc<PageColumns>,
     pub(crate) sequences: Arc<Sequences>,
     pub(crate) turns: Arc<Turns>,
+    /// Who of them takes others along.
+    pub(crate) hosts: Arc<Hosts>,
     pub(crate) plans: Arc<Plans>,
     pub(crate) references: References,
     pub(crate) open_sessions: Arc<OpenSessions>,

@@ -90,6 +90,7 @@ impl Engine {
                 source,
                 sequences,
                 turns,
+                hosts: Arc::default(),
                 plans,
                 references: References::default(),
                 open_sessions,

@@ -18,6 +18,7 @@ mod explain_markup;
 mod explain_nodes;
 mod explain_operators;
 pub(crate) mod functions;
+mod joint_statements;
 pub(crate) mod memory_pool;
 pub(crate) mod notifications;
 pub(crate) mod parameter_types;

@@ -36,7 +36,7 @@ impl Session {
         if let Block::Open(_) = &self.block {
             let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { unreachable!("just matched") };
             if transaction.isolation == Isolation::ReadCommitted || !transaction.queried {
-                let turns = self.turns(&job, |row| transaction.has_turn(row)).await?;
+                let turns = self.turns(self.to_change(&job).as_ref(), |row| transaction.has_turn(row)).await?;
                 turns.into_iter().for_each(|turn| transaction.keep_turn(turn));
                 let at_hand = match &job {
                     Job::Ready { prepared, parameters } if transaction.queried && transaction.as_of.is_none() => {
@@ -55,7 +55,13 @@ impl Session {
             self.block = Block::Open(transaction);
             return Ok(response);
         }
-        let _turns = self.turns(&job, |_| false).await?;
+        let changed = self.to_change(&job);
+        if let Some(changed) = changed.as_ref().filter(|changed| self.may_join(&job, changed))
+            && let Some(response) = Box::pin(self.jointly(&job, changed)).await?
+        {
+            return Ok(response);
+        }
+        let _turns = self.turns(changed.as_ref(), |_| false).await?;
         let mut table_turn = None;
         let as_of = self.statement.in_force().as_of;
         let mut early = match &job {
@@ -116,8 +122,8 @@ impl Session {
     }
 
     /// The turns with the rows that it changes, but for those that the transaction has. To be had before its snapshot.
-    async fn turns(&self, job: &Job, has: impl Fn(RowKey) -> bool) -> Result<Vec<Turn>, SqlError> {
-        match self.to_change(job) {
+    pub(super) async fn turns(&self, changed: Option<&ChangedRows>, has: impl Fn(RowKey) -> bool) -> Result<Vec<Turn>, SqlError> {
+        match changed {
             Some(changed) => {
                 let _waiting = self.listed.shared().waits_for(Wait::Row);
                 self.statement.engine.turns.with(changed, has, self.statement.in_force().lock_timeout).await

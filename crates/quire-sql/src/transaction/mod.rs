@@ -7,6 +7,7 @@ pub(crate) mod default_privileges;
 pub(crate) mod deferred_checks;
 pub(crate) mod ephemeral_relations;
 pub(crate) mod identity;
+pub(crate) mod joint;
 pub(crate) mod named_statements;
 pub(crate) mod notifications;
 pub(crate) mod old_snapshots;

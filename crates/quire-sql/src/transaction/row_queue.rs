@@ -19,7 +19,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::SqlError;
 
 /// As long as Postgres waits before it looks for a deadlock.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A row by its key: the table, and the key's number among its constraints and hash.
 pub(crate) type RowKey = (TableId, u32, u64);
@@ -47,25 +47,29 @@ impl Turns {
     /// over first. In the order of their keys, so that two statements that change the same rows do not wait for each other.
     pub(crate) async fn with(
         self: &Arc<Self>,
-        changed: ChangedRows,
+        changed: &ChangedRows,
         has: impl Fn(RowKey) -> bool,
         limit: Option<Duration>,
     ) -> Result<Vec<Turn>, SqlError> {
-        let ChangedRows { table, mut rows } = changed;
+        let table = changed.table;
         if self.rows.lock().contains_key(&whole(table)) && !has(whole(table)) {
             // Behind who has the table, and then with the others.
             drop(self.wait(whole(table), limit).await?);
         }
-        rows.sort_unstable();
-        rows.dedup();
         let mut turns = vec![];
-        for key in rows.into_iter().filter(|key| !has(*key)) {
+        for key in changed.rows.iter().copied().filter(|key| !has(*key)) {
             turns.extend(self.wait(key, limit).await?);
         }
         Ok(turns)
     }
 
-    /// Likewise, for the turn with a whole table.
+    /// Whether somebody has the turn with one of the rows.
+    pub(crate) fn is_taken(&self, changed: &ChangedRows) -> bool {
+        let taken = self.rows.lock();
+        changed.rows.iter().any(|row| taken.contains_key(row))
+    }
+
+    /// Waits for the turn with a whole table.
     pub(crate) async fn with_table(self: &Arc<Self>, table: TableId, limit: Option<Duration>) -> Result<Option<Turn>, SqlError> {
         self.wait(whole(table), limit).await
     }
@@ -114,7 +118,20 @@ impl Drop for Turn {
 /// A table that is to be changed, and which of its rows, as far as the statement tells.
 pub(crate) struct ChangedRows {
     pub(crate) table: TableId,
-    pub(crate) rows: Vec<RowKey>,
+    /// Ascending, each once.
+    rows: Vec<RowKey>,
+}
+
+impl ChangedRows {
+    pub(crate) fn new(table: TableId, mut rows: Vec<RowKey>) -> ChangedRows {
+        rows.sort_unstable();
+        rows.dedup();
+        ChangedRows { table, rows }
+    }
+
+    pub(crate) fn rows(&self) -> &[RowKey] {
+        &self.rows
+    }
 }
 
 #[cfg(test)]
@@ -128,7 +145,7 @@ mod tests {
 
     async fn turn(turns: &Arc<Turns>, hash: u64) -> Vec<Turn> {
         let changed = ChangedRows { table: TableId(1), rows: vec![key(hash)] };
-        turns.with(changed, |_| false, None).await.unwrap()
+        turns.with(&changed, |_| false, None).await.unwrap()
     }
 
     #[tokio::test]
@@ -154,7 +171,7 @@ mod tests {
         let first = turn(&turns, 1).await;
         assert!(turn(&turns, 1).await.is_empty());
         let changed = ChangedRows { table: TableId(1), rows: vec![key(1)] };
-        let refused = turns.with(changed, |_| false, Some(Duration::from_millis(1))).await;
+        let refused = turns.with(&changed, |_| false, Some(Duration::from_millis(1))).await;
         assert_eq!(refused.err().map(|error| error.code), Some("55P03"));
         drop(first);
         assert!(turns.rows.lock().is_empty());

@@ -513,6 +513,13 @@ impl Transaction {
         self.changes.is_empty() && !self.deferred.is_waiting() && self.writes.values().map(size).sum::<u64>() <= SMALL_MAX
     }
 
+    /// Whether any session could go on with it, and commit it: it is small, and has nothing but rows, none of them temporary.
+    pub(crate) fn changes_few_rows_only(&self) -> bool {
+        let says_nothing = self.notifications.is_empty() && self.said.is_empty() && self.locks.is_empty();
+        let has_loaded = self.writes.values().any(|write| !write.segments.is_empty());
+        self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded
+    }
+
     /// What it tells others, once each.
     pub(crate) fn tell(&mut self) -> Vec<Notification> {
         let mut seen = HashSet::new();

@@ -1,0 +1,204 @@
+//! Joint transactions: statements that wait for their turns with the same rows are committed as one.
+//!
+//! A turn lasts for a snapshot and a commit, which take several times as long as the statement. So the first to wait is the host of those that come
+//! while it does. In its turn it takes one snapshot, after all of them have begun, and runs; then each guest runs in the transaction as the one
+//! before left it. Nobody's client hears anything before the log has decided. Who fails, is late, or has lost with the others runs again alone.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use quire_client::ClientError;
+use quire_kit::clock;
+use quire_types::Outcome;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::transaction::row_queue::{RowKey, WAIT_MAX};
+use crate::transaction::state::Transaction;
+
+/// Of one host; the next to come is another's.
+const GUESTS_MAX: usize = 32;
+
+/// What the log says of the transaction. Whoever waits for it asks: the host's client may be gone.
+pub(crate) type Verdict = Shared<BoxFuture<'static, Result<Outcome, ClientError>>>;
+
+/// The hosts of a compute node that still wait, by their rows.
+#[derive(Default)]
+pub(crate) struct Hosts(Mutex<HashMap<Vec<RowKey>, mpsc::Sender<oneshot::Sender<Offer>>>>);
+
+/// What a statement is to the others.
+pub(crate) enum Part {
+    Host(Host),
+    Guest(Guest),
+}
+
+impl Hosts {
+    /// For a statement that changes these rows.
+    pub(crate) fn join(self: &Arc<Self>, rows: &[RowKey]) -> Part {
+        let mut hosts = self.0.lock();
+        let (guest, offer) = oneshot::channel();
+        if hosts.get(rows).is_some_and(|host| host.try_send(guest).is_ok()) {
+            return Part::Guest(Guest(offer));
+        }
+        let (door, guests) = mpsc::channel(GUESTS_MAX);
+        hosts.insert(rows.to_vec(), door);
+        Part::Host(Host { rows: rows.to_vec(), guests, hosts: self.clone() })
+    }
+}
+
+/// The statement that has the turns and the snapshot for all.
+pub(crate) struct Host {
+    rows: Vec<RowKey>,
+    guests: mpsc::Receiver<oneshot::Sender<Offer>>,
+    hosts: Arc<Hosts>,
+}
+
+impl Host {
+    /// Lets in no more. Before the snapshot is asked for: it must have what was acknowledged before any of them began.
+    pub(crate) fn close(&mut self) {
+        let mut hosts = self.hosts.0.lock();
+        self.guests.close();
+        if hosts.get(&self.rows).is_some_and(mpsc::Sender::is_closed) {
+            hosts.remove(&self.rows);
+        }
+    }
+
+    /// The transaction after the guests have run in it until it is too late, and where those that did wait to be told.
+    pub(crate) async fn pass_round(
+        mut self,
+        mut transaction: Transaction,
+        too_late: impl Future<Output = ()>,
+    ) -> (Transaction, Vec<oneshot::Sender<Verdict>>) {
+        let mut waiting = vec![];
+        let round = async {
+            while let Ok(guest) = self.guests.try_recv() {
+                let (back, returned) = oneshot::channel();
+                let offer = Offer { transaction: transaction.clone(), back };
+                if guest.send(offer).is_ok()
+                    && let Ok((changed, guest)) = returned.await
+                {
+                    transaction = changed;
+                    waiting.push(guest);
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = round => {}
+            () = too_late => {}
+        }
+        (transaction, waiting)
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// A statement that waits for the transaction.
+pub(crate) struct Guest(oneshot::Receiver<Offer>);
+
+impl Guest {
+    /// `None` when the host has given up, or takes too long.
+    pub(crate) async fn offer(self) -> Option<Offer> {
+        clock::timeout(WAIT_MAX, self.0).await.ok()?.ok()
+    }
+}
+
+/// A copy of the transaction. Unless it is given back, the others go on as if the guest had not come.
+pub(crate) struct Offer {
+    pub(crate) transaction: Transaction,
+    back: oneshot::Sender<(Transaction, oneshot::Sender<Verdict>)>,
+}
+
+impl Offer {
+    /// `None` when what the guest did never goes to the log.
+    pub(crate) async fn give_back(self) -> Option<Verdict> {
+        let (guest, verdict) = oneshot::channel();
+        self.back.send((self.transaction, guest)).ok()?;
+        verdict.await.ok()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt;
+    use quire_types::{Isolation, Lsn, TableId};
+
+    use super::*;
+
+    const ROWS: [RowKey; 1] = [(TableId(1), 0, 7)];
+
+    fn host(hosts: &Arc<Hosts>) -> Host {
+        let Part::Host(host) = hosts.join(&ROWS) else { panic!("a guest") };
+        host
+    }
+
+    fn guest(hosts: &Arc<Hosts>) -> Guest {
+        let Part::Guest(guest) = hosts.join(&ROWS) else { panic!("a host") };
+        guest
+    }
+
+    fn transaction() -> Transaction {
+        Transaction::begin(Arc::default(), Isolation::ReadCommitted, false, 0)
+    }
+
+    /// Leaves a digit in the transaction; whether it is told of a commit.
+    async fn adds(guest: Guest, digit: i64) -> bool {
+        let Some(mut offer) = guest.offer().await else { return false };
+        offer.transaction.begin_at(10 * offer.transaction.began() + digit);
+        offer.give_back().await.is_some()
+    }
+
+    #[tokio::test]
+    async fn those_are_told_whose_changes_are_in_it() {
+        let hosts = Arc::new(Hosts::default());
+        let mut host = host(&hosts);
+        let [first, gone, failed, second, late, left] = std::array::from_fn(|_| guest(&hosts));
+        drop(gone);
+        host.close();
+        let (late_one_runs, too_late) = oneshot::channel();
+        let hosting = async {
+            let (transaction, waiting) = host.pass_round(transaction(), too_late.map(drop)).await;
+            let verdict = std::future::ready(Ok(Outcome::Committed(Lsn(1)))).boxed().shared();
+            assert!(waiting.into_iter().all(|guest| guest.send(verdict.clone()).is_ok()));
+            transaction.began()
+        };
+        let slow = async {
+            let mut offer = late.offer().await.unwrap();
+            late_one_runs.send(()).unwrap();
+            offer.back.closed().await;
+            offer.give_back().await.is_some()
+        };
+        let failing = async { failed.offer().await.is_some() };
+        let found = tokio::join!(hosting, adds(first, 1), failing, adds(second, 2), slow, adds(left, 3));
+        assert_eq!(found, (12, true, true, true, false, false));
+        assert!(hosts.0.lock().is_empty());
+    }
+
+    #[tokio::test]
+    async fn nobody_is_told_by_a_host_that_gives_up() {
+        let hosts = Arc::new(Hosts::default());
+        let (host, guest) = (host(&hosts), guest(&hosts));
+        let ((), is_told) = tokio::join!(host.pass_round(transaction(), std::future::pending()).map(drop), adds(guest, 1));
+        assert!(!is_told);
+    }
+
+    #[test]
+    fn who_comes_after_the_snapshot_or_finds_no_room_is_a_host() {
+        let hosts = Arc::new(Hosts::default());
+        let mut first = host(&hosts);
+        first.close();
+        let full = host(&hosts);
+        let _guests: Vec<Guest> = (0..GUESTS_MAX).map(|_| guest(&hosts)).collect();
+        let last = host(&hosts);
+        drop((first, full));
+        guest(&hosts);
+        drop(last);
+        assert!(hosts.0.lock().is_empty());
+    }
+}
