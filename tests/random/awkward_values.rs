@@ -22,6 +22,22 @@ const ROWS: usize = 90;
 /// Statements over one table.
 const ROUND: u64 = 20;
 
+/// Ways by which the values may come. Their type has to be known behind each.
+const VIEWS: &[&str] = &[
+    "SELECT id, g, CASE WHEN id % 9 > 0 THEN v END AS v FROM kept",
+    "SELECT id, g, coalesce(v, lag(v) OVER (ORDER BY id)) AS v FROM kept",
+    "SELECT id, g, lead(v) OVER (ORDER BY id) AS v FROM kept",
+    "SELECT id, g, first_value(v) OVER (PARTITION BY id / 2 ORDER BY id) AS v FROM kept",
+    "SELECT id, g, (SELECT v FROM kept b WHERE b.id = a.id + 1) AS v FROM kept a",
+    "SELECT id, g, v FROM kept WHERE g = 0 UNION ALL SELECT id, g, v FROM kept WHERE g > 0",
+    "SELECT 91 AS id, 0 AS g, NULL AS v UNION SELECT id, g, v FROM kept",
+    "SELECT DISTINCT ON (id) id, g, v FROM kept ORDER BY id",
+    "SELECT id, g, v FROM kept GROUP BY id, g, v",
+    "SELECT a.id, a.g, b.v FROM kept a LEFT JOIN LATERAL (SELECT v FROM kept WHERE id > a.id ORDER BY id LIMIT 1) b ON true",
+    "SELECT id, a.g, v FROM kept a FULL JOIN kept b USING (id, v) WHERE a.g >= 0",
+    "WITH RECURSIVE r AS (SELECT id, g, v FROM kept WHERE id < 46 UNION ALL SELECT id + 45, g, v FROM r WHERE id < 46) SELECT * FROM r",
+];
+
 /// Each with its values, between bars.
 const TYPES: &[(&str, &str)] = &[
     ("int2", "-32768|32767|0|1|-1"),
@@ -59,6 +75,8 @@ const TYPES: &[(&str, &str)] = &[
     ("oid", "1|4294967295|2147483648"),
     ("tsvector", "a|b c|a:1||z"),
     ("name", "a|b|B"),
+    ("jsonb[]", "{1}|{1.0}|{10}|{9}|{NULL}|{null}|{}|{true}|{9,1}"),
+    ("pair[]", "{\"(1,a)\"}|{\"(1,)\"}|{\"(10,a)\"}|{\"(9,b)\"}|{NULL}|{}"),
 ];
 
 pub(crate) async fn run(mut length: Length) -> Result<()> {
@@ -70,18 +88,30 @@ pub(crate) async fn run(mut length: Length) -> Result<()> {
     'rounds: for seed in length.first_seed.. {
         let (ty, values) = TYPES[seed as usize % TYPES.len()];
         let values: Vec<String> = values.split('|').map(|value| format!("'{value}'::{ty}")).collect();
-        load(&mut servers, ty, &values, &mut Random::new(seed, 0)).await?;
+        let mut random = Random::new(seed, 0);
+        // Then no column has the type: each statement computes its values of texts.
+        let is_computed = random.chance(25);
+        let view = (!is_computed && random.chance(50)).then(|| *random.pick(VIEWS));
+        load(&mut servers, if is_computed { "text" } else { ty }, &values, &mut random).await?;
+        if let Some(view) = view {
+            servers.on_both(&format!("ALTER TABLE m RENAME TO kept; CREATE VIEW m AS {view}")).await?;
+        }
         servers.cut_rows(seed).await?;
         for number in 1..=ROUND {
             let mut random = Random::new(seed, number);
             let form = *random.pick(&forms);
-            let sent = Sent { sql: drawn(form, &values, &mut random), parameters: vec![], simple: true };
+            let written = if is_computed { with_casts(form, ty) } else { form.to_string() };
+            let sent = Sent { sql: drawn(&written, &values, &mut random), parameters: vec![], simple: true };
             // Not every type has an order, a `min`, or arrays.
-            if let (None, theirs @ Outcome::Answer(_)) = (known::of_awkward(ty, form), servers.theirs(&sent).await) {
+            if let (None, theirs @ Outcome::Answer(_)) = (known::of_awkward(ty, &written), servers.theirs(&sent).await) {
                 let ours = servers.ours(&sent).await?;
                 if difference(&theirs, &ours, Reading { ordered: true, errors: true }).is_some() {
                     found += 1;
-                    println!("-- FAMILY=awkward_values SEED={seed} COUNT={number}, of {ty}\n{};", sent.sql);
+                    println!(
+                        "-- FAMILY=awkward_values SEED={seed} COUNT={number}, of {ty}, from {}\n{};",
+                        view.unwrap_or("the table"),
+                        sent.sql
+                    );
                     println!("-- PostgreSQL: {}\n-- Quire: {}\n", shown(&theirs), shown(&ours));
                 }
                 cases += 1;
@@ -99,7 +129,11 @@ pub(crate) async fn run(mut length: Length) -> Result<()> {
 /// Some values come in runs that are longer than a batch.
 async fn load(servers: &mut Servers, ty: &str, values: &[String], random: &mut Random) -> Result<()> {
     let index = if random.chance(50) { "; CREATE INDEX ON m (v)" } else { "" };
-    servers.on_both(&format!("DROP TABLE IF EXISTS m; CREATE TABLE m (id int PRIMARY KEY, g int, v {ty}){index}")).await?;
+    servers
+        .on_both(&format!(
+            "DROP TABLE IF EXISTS kept CASCADE; DROP TABLE IF EXISTS m; CREATE TABLE m (id int PRIMARY KEY, g int, v {ty}){index}"
+        ))
+        .await?;
     let mut rows = vec![];
     while rows.len() < ROWS {
         let value = if random.chance(12) { "NULL" } else { random.pick(values) };
@@ -111,6 +145,16 @@ async fn load(servers: &mut Servers, ty: &str, values: &[String], random: &mut R
         servers.on_both(&format!("INSERT INTO m VALUES {}", rows.join(", "))).await?;
     }
     Ok(())
+}
+
+/// The form with `v::type` for each `v`.
+fn with_casts(form: &str, ty: &str) -> String {
+    let ends_word = |c: char| !c.is_alphanumeric() && c != '_';
+    let cast = |piece: &str| match piece.strip_prefix('v') {
+        Some(rest) if rest.chars().all(ends_word) => format!("v::{ty}{rest}"),
+        _ => piece.to_string(),
+    };
+    form.split_inclusive(ends_word).map(cast).collect()
 }
 
 /// The form with something for each of its names.

@@ -95,7 +95,6 @@ const OF_TYPES: Defects = &[
             "FUNCTION",
         ],
     ),
-    ("arrays of enums that are computed or chosen are ordered by their labels", &["mood[]"], &["greatest(", "min(", "max(", "x > {a}"]),
     (
         "pg_typeof knows no domains, nor what coalesce gives",
         &["varchar(5)", "uuid", "uuid[]", "mood[]", "posint", "oid", "name"],
@@ -111,17 +110,11 @@ const OF_TYPES: Defects = &[
 
 /// Those of `awkward_values`.
 const OF_AWKWARD: Defects = &[
-    ("arrays of enums that are chosen are ordered by their labels", &["mood[]"], &["greatest(", "min(v)", "max(v)", "ALL (", "ANY ("]),
-    ("no percentile of arrays", &["int4[]", "text[]", "numeric[]", "float8[]", "interval[]", "mood[]"], &["percentile_disc("]),
-    (
-        "within an array or a row, equal values that are spelled differently are two",
-        &["jsonb", "interval", "interval[]", "float8[]", "numeric[]"],
-        &["BY ROW(", "DISTINCT (v"],
-    ),
-    ("equal documents that are spelled differently are two to grouping sets", &["jsonb"], &["CUBE"]),
-    ("arrays of documents and of rows are compared by their texts", &["jsonb", "pair", "tsvector"], &["ARRAY[v]", "ANY(ARRAY("]),
-    ("the greatest of rows is a text", &["pair"], &["greatest("]),
+    ("no percentile of arrays", ARRAYS, &["percentile_disc("]),
+    ("ANY and ALL take no query that computes arrays", ARRAYS, &["ANY (SELECT v::", "ALL (SELECT v::"]),
 ];
+
+const ARRAYS: &[&str] = &["int4[]", "text[]", "numeric[]", "float8[]", "interval[]", "mood[]", "jsonb[]", "pair[]"];
 
 /// Why a statement of `every_type` may differ for a type, if it may.
 pub(crate) fn of_type(ty: &str, form: &str) -> Option<&'static str> {

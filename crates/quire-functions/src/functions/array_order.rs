@@ -2,15 +2,14 @@
 //! before all others.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ListArray, make_comparator};
+use arrow::array::{Array, ArrayRef, make_comparator};
 use arrow::compute::SortOptions;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
+use super::array_pairs::Order;
 use super::arrays::lists_alike;
-use super::canonical::as_compared;
 use super::column_builders::int4s;
 use super::native::Call;
 use super::overloads::{Function, Gives, Kind, form};
@@ -23,8 +22,12 @@ pub(super) fn udf() -> ScalarUDF {
 
 fn order(call: &Call) -> Result<ArrayRef> {
     let (one, other) = lists_alike(call)?;
-    let compared = |lists: &ListArray| as_compared(&(Arc::new(lists.clone()) as ArrayRef));
-    let compare = make_comparator(&compared(&one.lists)?, &compared(&other.lists)?, SortOptions { descending: false, nulls_first: false })?;
+    let order = Order::of_operator(call);
+    let compare = make_comparator(
+        &order.lists(&one.lists, 0)?,
+        &order.lists(&other.lists, 1)?,
+        SortOptions { descending: false, nulls_first: false },
+    )?;
     int4s((0..call.rows).map(|row| {
         let known = one.lists.is_valid(row) && other.lists.is_valid(row);
         Ok(known.then(|| compare(row, row).then_with(|| by_shape(&one.shape(row), &other.shape(row))) as i32))

@@ -11,7 +11,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::{SqlType, is_range};
 
-use super::array_pairs::{Items, Pairs};
+use super::array_pairs::{Order, Pairs};
 use super::arrays::{
     Made, gathered, item_of, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
 };
@@ -59,7 +59,7 @@ fn first_of(arrays: &Arrays, row: usize, doing: &str) -> Result<i32> {
 
 fn position(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
-    let pairs = Pairs::of_values(&value, &arrays.lists)?;
+    let pairs = Pairs::of_call(call, &value, &arrays.lists)?;
     let starts = (call.arrays.len() > 2).then(|| call.int4(2));
     let mut out = vec![];
     for row in call.each_row() {
@@ -83,7 +83,7 @@ fn position(call: &Call) -> Result<ArrayRef> {
 
 fn positions(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
-    let pairs = Pairs::of_values(&value, &arrays.lists)?;
+    let pairs = Pairs::of_call(call, &value, &arrays.lists)?;
     let mut builder = ListBuilder::new(Int32Builder::new()).with_field(Field::new("item", DataType::Int32, true));
     for row in call.each_row() {
         let row = row?;
@@ -126,7 +126,7 @@ pub(super) fn reached(call: &Call) -> Result<ArrayRef> {
 
 fn remove(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
-    let pairs = Pairs::of_values(&value, &arrays.lists)?;
+    let pairs = Pairs::of_call(call, &value, &arrays.lists)?;
     let row = |row: usize| -> Result<Made> {
         if arrays.lists.is_null(row) {
             return Ok(None);
@@ -144,7 +144,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
     let (arrays, old) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.home)?);
     let new = values_as(&call.arrays[2], &item, call.home)?;
-    let pairs = Pairs::of_values(&old, &arrays.lists)?;
+    let pairs = Pairs::of_call(call, &old, &arrays.lists)?;
     let row = |row: usize| -> Result<Made> {
         let Some((shape, values)) = whole(&arrays, row) else { return Ok(None) };
         let picks: Vec<(usize, usize)> = pairs.matches(row).enumerate().map(|(i, is_it)| if is_it { (1, row) } else { (0, i) }).collect();
@@ -158,7 +158,8 @@ fn replace(call: &Call) -> Result<ArrayRef> {
 fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
     let (one, other) = lists_alike(call)?;
     let (one, other) = (one.lists, other.lists);
-    let pairs = Pairs::new(Items::of_lists(&other)?, Items::of_lists(&one)?)?;
+    let order = Order::of_operator(call);
+    let pairs = Pairs::new(order.items(&other, 1)?, order.items(&one, 0)?)?;
     let mut out = vec![];
     for row in call.each_row() {
         let row = row?;
@@ -207,7 +208,8 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     if let Some(SqlType::Enum(id)) = SqlType::of_field(&call.fields[1]) {
         (lists, value) = (lists_of_places(&lists, id, call.home)?, places_of(&value, id, call.home)?);
     }
-    let pairs = Pairs::of_values(&value, &lists)?;
+    let order = Order::of_operator(call);
+    let pairs = Pairs::new(order.values(&value, 1)?, order.items(&lists, 2)?)?;
     let (mut out, mut compiled) = (vec![], regexp::Compiled::default());
     for row in call.each_row() {
         let row = row?;

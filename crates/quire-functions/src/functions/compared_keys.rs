@@ -10,14 +10,16 @@ use quire_types::SqlType;
 
 use super::canonical::{as_compared, canonical_array, has_twins};
 use super::citext::{citext_key, citext_keys};
+use super::enums::enum_value;
 use super::hstore::{hstore_key, hstore_keys};
 use super::jsonb::{jsonb_key, jsonb_keys};
-use super::records::row_key;
+use super::records::{compared_by, row_key};
 use super::text_search::{tsquery_key, tsquery_keys, tsvector_key, tsvector_keys};
 use crate::json::with_fewest_digits;
+use crate::values::Home;
 use crate::values::interval::justified;
 
-/// The keys of an expression's values, which are of a composite type or one that [has keys](SqlType::has_keys).
+/// The keys of an expression's values, which are rows, arrays, or of a type that [has keys](SqlType::has_keys).
 pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
     match ty {
         SqlType::Citext => citext_key(expr),
@@ -25,15 +27,18 @@ pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
         SqlType::Tsvector => tsvector_key(expr),
         SqlType::Tsquery => tsquery_key(expr),
         SqlType::Composite(_) => row_key(expr),
+        // A constant does not say what its items are.
+        SqlType::Array(_) => row_key(enum_value(expr, ty)),
         _ => jsonb_key(expr),
     }
 }
 
 /// A column of any type as it is told whether two values are equal.
 pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
-    match SqlType::of_field(field).filter(|ty| ty.has_keys() && *column.data_type() == ty.arrow()) {
-        Some(ty) => Ok(compared_keys(column, ty)),
-        None => as_compared(column),
+    match SqlType::of_field(field).filter(|ty| *column.data_type() == ty.arrow()) {
+        Some(ty) if ty.has_keys() => Ok(compared_keys(column, ty)),
+        Some(ty) if ty.element().is_some_and(SqlType::has_keys) => compared_by(column, field, &Home::unknown()),
+        _ => as_compared(column),
     }
 }
 

@@ -22,8 +22,9 @@ use super::arrays::{arrays_of, meet, values_as};
 use super::canonical::{canonical_array, has_twins};
 use super::cast::arrays_from_text;
 use super::clock::home_of;
+use super::compared_keys::{compared_key, compared_keys, key_type};
 use super::native::is_text;
-use crate::values::Home;
+use crate::values::{Home, cast_to};
 
 /// The function's names, by which estimates know it: its second argument says how many items there are.
 const AMONG: &str = "quire_among";
@@ -48,10 +49,11 @@ pub(super) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
     if let Some(negated) = is_negated_set(op, any) {
         let Some(among) = Among::of(&items, &field, negated, &home)? else { return Ok(None) };
         let count = ScalarValue::UInt64(Some(among.items.len() as u64));
-        return Ok(Some(ScalarUDF::from(among).call(vec![value.clone(), Expr::Literal(count, None)])));
+        let value = document(&field).map_or_else(|| value.clone(), |ty| compared_key(value.clone(), ty));
+        return Ok(Some(ScalarUDF::from(among).call(vec![value, Expr::Literal(count, None)])));
     }
-    // Labels are in another order than values.
-    if matches!(SqlType::of_field(&field), Some(SqlType::Enum(_) | SqlType::Composite(_))) {
+    // Labels and texts are in another order than values.
+    if matches!(SqlType::of_field(&field), Some(SqlType::Enum(_))) || document(&field).is_some() {
         return Ok(None);
     }
     let Some(telling) = telling(&items, op, any).filter(|telling| is_text(&array.data_type()) || telling.len() < items.len()) else {
@@ -74,7 +76,13 @@ pub(super) fn with_one_array(args: &ScalarFunctionArgs, any: bool) -> Result<Opt
     }
     let (field, home) = (&args.arg_fields[1], home_of(&args.config_options));
     let Some(items) = items_for(array, field, &home) else { return Ok(None) };
-    Among::of(&items, field, negated, &home)?.map(|among| among.has(values)).transpose()
+    let Some(among) = Among::of(&items, field, negated, &home)? else { return Ok(None) };
+    among.has(&document(field).map_or_else(|| values.clone(), |ty| compared_keys(values, ty))).map(Some)
+}
+
+/// The type of values of which a set has the keys. Those of a `citext` are given by the planner, unless it is compared with texts.
+fn document(field: &Field) -> Option<SqlType> {
+    SqlType::of_field(field).filter(|ty| ty.has_keys() && *ty != SqlType::Citext)
 }
 
 /// Of an operator that asks whether a value is in a set, or is not: which of the two.
@@ -87,8 +95,8 @@ const READ_AS: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
 
 /// The items of a constant array, those of a text in the type of what they are compared with.
 fn items_for(array: &ScalarValue, compared: &Field, home: &Home<'_>) -> Option<ArrayRef> {
-    // Those that are equal may have different fields.
-    if matches!(compared.data_type(), DataType::Interval(_)) {
+    // Those that are equal may be written differently.
+    if matches!(SqlType::of_field(compared), Some(SqlType::Interval | SqlType::Composite(_))) {
         return None;
     }
     let array = match is_text(&array.data_type()) {
@@ -167,6 +175,11 @@ struct Among {
 impl Among {
     /// For values of a field; `None` where a call is as good.
     fn of(items: &ArrayRef, field: &Field, negated: bool, home: &Home<'_>) -> Result<Option<Among>> {
+        if let Some(ty) = document(field) {
+            // What is no such value is told of where the function runs.
+            let Ok(items) = cast_to(items, &Field::new("item", items.data_type().clone(), true), ty, home) else { return Ok(None) };
+            return Among::of(&compared_keys(&items, ty), &Field::new("key", key_type(ty), true), negated, home);
+        }
         // Of no items it is false even for NULL.
         let ty = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty());
         let Some(items) = ty.and_then(|ty| in_type(items, &ty, field.data_type(), home)) else { return Ok(None) };

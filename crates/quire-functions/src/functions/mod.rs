@@ -38,8 +38,6 @@ mod unary_signs;
 
 mod intervals;
 pub use intervals::interval_length;
-mod interval_extremes;
-pub use interval_extremes::interval_extreme;
 mod interval_sums;
 pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
 
@@ -138,6 +136,8 @@ pub use rows::{PART, ROW, TYPED_ROW, first_row, only_value, present};
 mod term;
 pub use term::{DOMAIN, FIRST_TERM, NEXT_TERM, TERM, term, with_all_digits};
 
+mod extremes_by_key;
+pub use extremes_by_key::extreme_by_key;
 mod float_extremes;
 pub use float_extremes::float_extreme;
 mod padded_extremes;

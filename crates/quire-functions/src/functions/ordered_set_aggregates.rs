@@ -144,8 +144,14 @@ fn picked(lists: &ListArray, picks: Vec<Option<usize>>) -> Result<ArrayRef> {
     Ok(interleave(&[lists.values(), &null], &picks)?)
 }
 
+/// The values of each group. Arrays have become one of more dimensions, whose items are no answer.
+fn gathered(call: &Call, function: &str) -> Result<ListArray> {
+    let arrays = arrays_of(&call.arrays[0])?;
+    if arrays.are_plain() { Ok(arrays.lists) } else { Err(sql_error(SqlError::unsupported(format!("{function} of arrays")))) }
+}
+
 fn discrete(call: &Call) -> Result<ArrayRef> {
-    let lists = &arrays_of(&call.arrays[0])?.lists;
+    let lists = &gathered(call, "percentile_disc")?;
     let picks = each_fraction(call, lists, |asked| {
         let (places, fraction) = asked?;
         // The first value whose place among all is at or past the fraction.
@@ -156,7 +162,7 @@ fn discrete(call: &Call) -> Result<ArrayRef> {
 }
 
 fn mode(call: &Call) -> Result<ArrayRef> {
-    let lists = &arrays_of(&call.arrays[0])?.lists;
+    let lists = &gathered(call, "mode")?;
     let values = as_compared(lists.values())?;
     let compare = make_comparator(&values, &values, SortOptions::default())?;
     let mut picks = vec![];

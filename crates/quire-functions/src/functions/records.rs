@@ -136,18 +136,19 @@ fn as_structs(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayR
 
 // --- order --------------------------------------------------------------------------------------
 
-/// What the values of composite types are compared, grouped and ordered by: part by part, NULL after all else.
+/// What rows and arrays are compared, grouped and ordered by: part by part, NULL after all else.
 pub fn row_key(row: Expr) -> Expr {
     let bytes = Gives::By(|_| plain(DataType::BinaryView));
     let run = |call: &Call| match call.arrays[0].data_type() {
         DataType::Null => Ok(arrow::array::new_null_array(&DataType::BinaryView, call.rows)),
+        DataType::List(_) => as_bytes(&[compared_by(&call.arrays[0], &call.fields[0], call.home)?], &call.arrays[0]),
         _ => compared_by(&call.arrays[0], &call.fields[0], call.home),
     };
     Function::of("quire_row_key", Volatility::Stable, vec![form(&[Any], bytes, run)]).call(vec![row])
 }
 
 /// An array whose bytes compare as the values do.
-fn compared_by(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef> {
+pub(super) fn compared_by(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef> {
     if let DataType::List(item) = array.data_type() {
         let noted = SqlType::of_field(field).and_then(SqlType::element).map(|ty| Arc::new(ty.field("item", true)));
         let arrays = Arrays::of(array.as_list());
@@ -173,7 +174,11 @@ fn compared_by(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Array
 
 fn keys(rows: &StructArray, home: &Home<'_>) -> Result<ArrayRef> {
     let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| compared_by(column, field, home));
-    let columns = columns.collect::<Result<Vec<_>>>()?;
+    as_bytes(&columns.collect::<Result<Vec<_>>>()?, rows)
+}
+
+/// Columns as bytes in their order; NULL where `rows` are.
+fn as_bytes(columns: &[ArrayRef], rows: &dyn Array) -> Result<ArrayRef> {
     let mut keys = BinaryViewBuilder::with_capacity(rows.len());
     if columns.is_empty() {
         (0..rows.len()).for_each(|row| if rows.is_valid(row) { keys.append_value([]) } else { keys.append_null() });
@@ -181,7 +186,7 @@ fn keys(rows: &StructArray, home: &Home<'_>) -> Result<ArrayRef> {
     }
     let last = SortOptions { descending: false, nulls_first: false };
     let fields = columns.iter().map(|column| SortField::new_with_options(column.data_type().clone(), last)).collect();
-    let encoded = RowConverter::new(fields)?.convert_columns(&columns)?;
+    let encoded = RowConverter::new(fields)?.convert_columns(columns)?;
     for (row, key) in encoded.iter().enumerate() {
         if rows.is_valid(row) { keys.append_value(key.as_ref()) } else { keys.append_null() }
     }

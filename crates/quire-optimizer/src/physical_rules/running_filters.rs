@@ -1,12 +1,13 @@
 //! Filters that an operator sharpens while it runs, for the scans below it: only of kinds that lose no rows.
 //!
-//! DataFusion's lose some in two cases:
+//! DataFusion's lose some in three cases:
 //!
 //! - That of `min` and `max` without groups lets a row pass that beats one of them. It leaves out those of expressions, and those that have seen
 //!   only NULL so far, whose rows are then not read.
 //! - That of a limited sort or a join is put into a scan's terms key by key, from the inside. A key that has another within it
 //!   (`ORDER BY coalesce(a, b), b`) is then not recognized, and reads columns by the places that they have above. And what has been
 //!   made of one key of a sort may be taken for another (`ORDER BY b, a IS NULL`, where the scan has `b` in the place of `a`).
+//! - That of a join by arrays or rows has bounds in which NULL is the greatest item, and compares with them as if it were the least.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ pub(super) struct RunningFilters(pub(super) PhysicalRule);
 impl PhysicalOptimizerRule for RunningFilters {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let has = |is_it: fn(&dyn ExecutionPlan) -> bool| plan.exists(|node| Ok(is_it(node.as_ref())));
-        let (of_extremes, of_sorts, of_joins) = (has(has_unlike_extremes)?, has(sorts_by_computed_key)?, has(joins_by_nested_keys)?);
+        let (of_extremes, of_sorts, of_joins) =
+            (has(has_unlike_extremes)?, has(sorts_by_computed_key)?, has(joins_by_nested_keys)? || has(joins_by_arrays)?);
         if !(of_extremes || of_sorts || of_joins) {
             return self.0.optimize(plan, config);
         }
@@ -65,6 +67,11 @@ fn sorts_by_computed_key(node: &dyn ExecutionPlan) -> bool {
 
 fn joins_by_nested_keys(node: &dyn ExecutionPlan) -> bool {
     node.downcast_ref::<HashJoinExec>().is_some_and(|join| are_nested(join.on().iter().map(|(_, probed)| probed).collect()))
+}
+
+fn joins_by_arrays(node: &dyn ExecutionPlan) -> bool {
+    let Some(join) = node.downcast_ref::<HashJoinExec>() else { return false };
+    join.on().iter().any(|(_, probed)| probed.data_type(&join.right().schema()).is_ok_and(|ty| ty.is_nested()))
 }
 
 /// Whether a key is a part of another.

@@ -414,6 +414,7 @@ impl VisitorMut for Names<'_> {
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         self.scopes.pop();
         query.with = self.withs.pop().flatten();
+        self.names_row |= whole_rows::keys_with_rows(query).is_some();
         ControlFlow::Continue(())
     }
 

@@ -9,18 +9,19 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Join, JoinConstraint, JoinOperator,
-    ObjectName, ObjectNamePart, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, Statement, TableFactor, TableWithJoins, Value,
-    VisitorMut, WildcardAdditionalOptions,
+    ObjectName, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, Statement, TableFactor,
+    TableWithJoins, Value, VisitorMut, WildcardAdditionalOptions,
 };
 use quire_functions::functions::TYPED_ROW;
 use quire_types::SqlType;
-use quire_walk::VisitMut;
+use quire_walk::{VisitMut, visit_expressions};
 
 use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;
 use crate::names::rows_in_changes::Aside;
 use crate::syntax::ast::{call, constraint, hide_attributes, is_row, show_attributes};
 use crate::syntax::casts::cast_to;
+use crate::syntax::column_names::item_name;
 use crate::syntax::function_forms::all_of;
 use crate::syntax::identifiers::fold;
 use crate::syntax::set_returning::{gives_members, items_type};
@@ -30,6 +31,20 @@ pub(crate) fn relation_names(select: &Select) -> Vec<String> {
     let mut names = vec![];
     select.from.iter().for_each(|table| gather(table, false, &mut |factor, _| names.extend(name_of(factor))));
     names
+}
+
+/// `ORDER BY t`, `ORDER BY md5(t::text)`: the keys that may name a row, if there are any. A result of that name comes first.
+pub(super) fn keys_with_rows(query: &mut Query) -> Option<(&Select, Vec<&mut Expr>)> {
+    let (select, OrderByKind::Expressions(keys)) = (query.body.as_select()?, &mut query.order_by.as_mut()?.kind) else { return None };
+    let relations = relation_names(select);
+    let is_result =
+        |key: &Expr| matches!(key, Expr::Identifier(name) if select.projection.iter().any(|item| item_name(item) == Some(fold(name))));
+    let names_one = |expr: &Expr| match expr {
+        Expr::Identifier(name) if relations.contains(&fold(name)) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    let keys = keys.iter_mut().map(|key| &mut key.expr).filter(|key| visit_expressions(&**key, names_one).is_break() && !is_result(key));
+    Some((select, keys.collect::<Vec<_>>())).filter(|(_, keys)| !keys.is_empty())
 }
 
 pub(crate) fn name_of(factor: &TableFactor) -> Option<String> {
@@ -225,6 +240,16 @@ impl WholeRows<'_> {
         }
     }
 
+    /// An order stands outside of the select whose relations it names.
+    fn in_order(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let Some((select, keys)) = keys_with_rows(query) else { return ControlFlow::Continue(()) };
+        let relations = self.relations(&select.from);
+        self.scopes.push(relations);
+        keys.into_iter().try_for_each(|key| VisitMut::visit(key, self))?;
+        self.scopes.pop();
+        ControlFlow::Continue(())
+    }
+
     /// The relation that a name by itself means.
     fn meant(&self, name: &str) -> Option<&Relation> {
         let relations = || self.scopes.iter().rev().flatten();
@@ -323,7 +348,8 @@ impl VisitorMut for WholeRows<'_> {
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        self.in_order(query)?;
         self.written.leave();
         ControlFlow::Continue(())
     }

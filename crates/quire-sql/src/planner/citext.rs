@@ -10,13 +10,15 @@ use datafusion::common::{DFSchema, DataFusionError, Result};
 use datafusion::functions::string;
 use datafusion::logical_expr::expr::{Like, ScalarFunction};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, cast, lit};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, WindowFunctionDefinition, cast, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{self, CAST, citext_extreme, citext_key, over_frames};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
+use crate::base::result::WireType;
+use crate::planner::column_origins::wire_type_of;
 use crate::planner::comparison_keys::by_key;
 use crate::planner::node_expressions::{self, rewritten};
 use crate::planner::operands::{Kind, Side, is_untyped, operand_field, operator_of, typed};
@@ -99,7 +101,13 @@ fn is_citext(expr: &Expr, schema: &DFSchema) -> bool {
 }
 
 fn has_citexts(expr: &Expr, schema: &DFSchema) -> bool {
-    operand_field(expr, schema).is_ok_and(|field| SqlType::of_field(&field) == Some(SqlType::Citext.array()))
+    match expr {
+        // The planner has no note of what `array_agg` has gathered.
+        Expr::ScalarFunction(call) if call.name() == "quire_array" => call.args.iter().any(|query| has_citexts(query, schema)),
+        Expr::Case(Case { when_then_expr, else_expr: None, .. }) => when_then_expr.iter().all(|(_, then)| has_citexts(then, schema)),
+        Expr::ScalarSubquery(query) if wire_type_of(&query.subquery, 0) == Some(WireType::Array(SqlType::Citext)) => true,
+        _ => operand_field(expr, schema).is_ok_and(|field| SqlType::of_field(&field) == Some(SqlType::Citext.array())),
+    }
 }
 
 /// Constants take the type of the others, but for one that CASE compares: that is a text. Beside a text all are texts.

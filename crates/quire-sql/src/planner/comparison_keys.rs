@@ -1,19 +1,19 @@
 //! Values of some types compare by other bytes than those in which they are kept: to `jsonb` 1 equals 1.0, and objects are greater than arrays; to
-//! `citext` a equals A; rows compare part by part.
+//! `citext` a equals A; rows and arrays compare part by part.
 //!
 //! So when a plan is otherwise finished, what it groups, joins and orders by is what these values compare by ([`compared_key`]), and so is what it
 //! compares. A group shows one of its values.
 
 use std::sync::Arc;
 
-use arrow::datatypes::{Field, Fields};
+use arrow::datatypes::Fields;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, DFSchema, Result, ScalarValue};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::error::DataFusionError;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::min_max::min_udaf;
 use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, lit, when};
 use quire_functions::functions::{as_document, cast_scalar, cast_udf, compared_key, sql_error};
 use quire_optimizer::{contains_node, has_expression};
@@ -22,15 +22,23 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::planner::citext::cast_type;
+use crate::planner::compared_operands::{has_computed, input_schema, is_extreme};
+use crate::planner::group_keys::GroupKey;
+use crate::planner::keyed_types::{MADE_ROW, is_keyed, keyed_type, ordered_type};
 use crate::planner::operands::{of_type, operand_field};
 use crate::planner::sort_keys::SortKey;
 use crate::values::Home;
 
-/// What the key of a group is called, and the value that it shows.
+/// What the keys of a subquery's rows are called.
 const KEY: &str = "quire:compared key ";
-const SHOWN: &str = "quire:compared value ";
 
 const SORT_KEY: SortKey = SortKey { is_for: has_key, of: own_key };
+const GROUP_KEY: GroupKey = GroupKey {
+    name: "quire:compared",
+    key: SORT_KEY,
+    one_of,
+    typed: |chosen, value, schema| type_of(value, schema).into_iter().fold(chosen, typed),
+};
 
 /// The plan with such keys and comparisons.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -42,15 +50,13 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Whether a node has values of such a type, or might compare some.
 fn has_compared(node: &LogicalPlan) -> Result<bool> {
-    let keyed = |fields: &Fields| fields.iter().any(|field| keyed_field(field).is_some());
+    let keyed = |fields: &Fields| fields.iter().any(|field| ordered_type(field).is_some());
     let is_known = keyed(node.schema().fields())
-        || match node {
-            LogicalPlan::TableScan(scan) => !scan.filters.is_empty() && keyed(scan.source.schema().fields()),
-            LogicalPlan::Sort(sort) => sort.expr.iter().any(|sorted| type_of(&sorted.expr, sort.input.schema()).is_some()),
-            _ => false,
-        };
+        || matches!(node, LogicalPlan::TableScan(scan) if !scan.filters.is_empty() && keyed(scan.source.schema().fields()));
     // Constants may be compared where no column is of such a type.
-    Ok(is_known || has_expression(node, |expr| cast_type(expr).is_some_and(|ty| ty.has_keys() || is_row(ty)))?)
+    Ok(is_known
+        || has_expression(node, |expr| cast_type(expr).is_some_and(is_keyed))?
+        || has_computed(node, |expr, schema| ordered_type_of(expr, schema).is_some())?)
 }
 
 /// Likewise the comparisons of an expression by itself, over these columns.
@@ -62,13 +68,18 @@ fn is_row(ty: SqlType) -> bool {
     matches!(ty, SqlType::Composite(_))
 }
 
-fn keyed_field(field: &Field) -> Option<SqlType> {
-    SqlType::of_field(field).filter(|ty| ty.has_keys() || is_row(*ty))
-}
-
 /// The type of an expression whose values compare by keys.
 fn type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
-    keyed_field(operand_field(expr, schema).ok()?.as_ref())
+    keyed_type(operand_field(expr, schema).ok()?.as_ref())
+}
+
+fn ordered_type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
+    ordered_type(operand_field(expr, schema).ok()?.as_ref())
+}
+
+/// A value that was chosen, with its type again.
+fn typed(expr: Expr, ty: SqlType) -> Expr {
+    if ty == MADE_ROW { expr } else { as_document(expr, ty) }
 }
 
 fn has_key(expr: &Expr, schema: &DFSchema) -> bool {
@@ -91,7 +102,7 @@ fn common_type<'e>(operands: impl IntoIterator<Item = &'e Expr>, schema: &DFSche
 fn key(expr: Expr, ty: SqlType) -> Result<Expr> {
     match &expr {
         // The session has its type.
-        Expr::Literal(value, None) if value.data_type().is_string() && !value.is_null() && is_row(ty) => {
+        Expr::Literal(value, None) if value.data_type().is_string() && !value.is_null() && !ty.has_keys() => {
             Ok(compared_key(cast_udf().call(vec![expr, lit(ty.name())]), ty))
         }
         Expr::Literal(value, None) if value.data_type().is_string() && !value.is_null() => {
@@ -113,10 +124,7 @@ pub(super) fn among_keys(within: InSubquery) -> Result<InSubquery> {
 
 /// The node with its comparisons.
 fn compared(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    let schema = match &node {
-        LogicalPlan::TableScan(scan) => DFSchema::try_from_qualified_schema(scan.table_name.clone(), &scan.source.schema())?,
-        other => merge_schema(&other.inputs()),
-    };
+    let schema = input_schema(&node)?;
     let names = NamePreserver::new(&node);
     node.map_own_expressions(|expr| {
         let name = names.save(&expr);
@@ -151,12 +159,17 @@ pub(super) fn by_key(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>>
             }
             None => Transformed::no(Expr::Case(Case { expr: Some(operand), when_then_expr, else_expr })),
         },
-        Expr::ScalarFunction(ScalarFunction { func, args }) if matches!(func.name(), "nullif" | "greatest" | "least") => {
-            match common_type(&args, schema) {
-                Some(ty) if func.name() == "nullif" => Transformed::yes(null_if_equal(args, ty, schema)?),
-                Some(ty) => Transformed::yes(furthest(args, ty, func.name() == "greatest")?),
-                None => Transformed::no(Expr::ScalarFunction(ScalarFunction { func, args })),
-            }
+        Expr::ScalarFunction(call)
+            if call.name() == "nullif"
+                && let Some(ty) = common_type(&call.args, schema) =>
+        {
+            Transformed::yes(null_if_equal(call.args, ty, schema)?)
+        }
+        Expr::ScalarFunction(ScalarFunction { func, args })
+            if matches!(func.name(), "greatest" | "least")
+                && let Some(ty) = args.iter().find_map(|arg| ordered_type_of(arg, schema)) =>
+        {
+            Transformed::yes(furthest(args, ty, func.name() == "greatest")?)
         }
         other => Transformed::no(other),
     })
@@ -171,7 +184,7 @@ fn null_if_equal(args: Vec<Expr>, ty: SqlType, schema: &DFSchema) -> Result<Expr
     let [value, other] = <[Expr; 2]>::try_from(args).map_err(|_| DataFusionError::Internal("nullif has two arguments".into()))?;
     let is_other = compared_key(value.clone(), ty).eq(key(other, ty)?);
     let null = Expr::Literal(ScalarValue::try_from(&value.get_type(schema)?)?, None);
-    Ok(as_document(when(is_other, null).otherwise(value)?, ty))
+    Ok(typed(when(is_other, null).otherwise(value)?, ty))
 }
 
 /// The greatest or the least of some values; NULLs do not count.
@@ -188,7 +201,7 @@ fn furthest(args: Vec<Expr>, ty: SqlType, is_greatest: bool) -> Result<Expr> {
         });
     }
     let chosen = chosen.ok_or_else(|| DataFusionError::Internal("there is something to choose from".into()))?;
-    Ok(as_document(chosen, ty))
+    Ok(typed(chosen, ty))
 }
 
 /// The node with keys in the place of values.
@@ -227,34 +240,22 @@ fn grouped(mut aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
         is_changed |= changed.transformed;
         *function = if changed.transformed { name.restore(changed.data) } else { changed.data };
     }
-    let key_of = |expr: &Expr| if let Expr::GroupingSet(_) = expr { None } else { type_of(expr, &schema) };
-    if !aggregate.group_expr.iter().any(|key| key_of(key).is_some()) {
-        return Ok(Transformed::new_transformed(LogicalPlan::Aggregate(aggregate), is_changed));
-    }
-    let Aggregate { input, group_expr, mut aggr_expr, schema: columns, .. } = aggregate;
-    let mut groups = vec![];
-    let mut shown: Vec<Expr> = columns.columns().into_iter().map(Expr::Column).collect();
-    for (at, key) in group_expr.into_iter().enumerate() {
-        let Some(ty) = key_of(&key) else {
-            groups.push(key);
-            continue;
-        };
-        let value = format!("{SHOWN}{at}");
-        let (relation, field) = columns.qualified_field(at);
-        shown[at] = as_document(Expr::Column(Column::from_name(&value)), ty).alias_qualified(relation.cloned(), field.name());
-        aggr_expr.push(min_udaf().call(vec![key.clone().unalias()]).alias(value));
-        groups.push(compared_key(key.unalias(), ty).alias(format!("{KEY}{at}")));
-    }
-    let aggregate = LogicalPlan::Aggregate(Aggregate::try_new(input, groups, aggr_expr)?);
-    Ok(Transformed::yes(LogicalPlanBuilder::from(aggregate).project(shown)?.build()?))
+    let grouped = GROUP_KEY.groups(aggregate)?;
+    Ok(Transformed::new_transformed(grouped.data, grouped.transformed || is_changed))
+}
+
+/// Of rows and arrays `min` knows fewer types.
+fn one_of(value: Expr, schema: &DFSchema) -> Option<Expr> {
+    let is_nested = value.get_type(schema).is_ok_and(|ty| ty.is_nested());
+    Some(if is_nested { first_value_udaf() } else { min_udaf() }.call(vec![value]))
 }
 
 /// `count(DISTINCT j)`, and aggregates in the order of values.
 fn aggregated(expr: Expr, schema: &Arc<DFSchema>) -> Result<Transformed<Expr>> {
     let Expr::AggregateFunction(mut call) = expr else { return Ok(Transformed::no(expr)) };
     let mut is_changed = false;
-    let document = common_type(&call.params.args, schema).filter(|ty| ty.is_document() || is_row(*ty));
-    if let Some(ty) = document.filter(|_| matches!(call.func.name(), "min" | "max")) {
+    let document = common_type(&call.params.args, schema).filter(|ty| ty.is_document() || is_row(*ty) && *ty != MADE_ROW);
+    if let Some(ty) = document.filter(|_| is_extreme(call.func.name())) {
         let error = SqlError::new("42883", format!("function {}({}) does not exist", call.func.name(), ty.name()));
         return Err(sql_error(
             error.with_hint("No function matches the given name and argument types. You might need to add explicit type casts."),

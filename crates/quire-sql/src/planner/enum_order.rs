@@ -21,12 +21,12 @@ use crate::base::result::WireType;
 use crate::planner::column_origins::wire_type_of;
 use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
-use crate::planner::{citext, comparison_keys, composites, padded_texts, sorted_parts, unnested_arrays};
+use crate::planner::{array_extremes, citext, comparison_keys, composites, padded_texts, sorted_parts, unnested_arrays};
 use crate::{SqlError, values};
 
 /// The plan as it was written, with its enums in order.
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
-    let plan = padded_texts::apply(citext::apply(sorted_parts::apply(plan)?)?)?;
+    let plan = padded_texts::apply(citext::apply(sorted_parts::apply(array_extremes::apply(plan)?)?)?)?;
     let Some(types) = types(state) else { return Ok(plan) };
     let home = functions::home_of(state.config_options());
     // What is above a column that is found to be an enum must hear of it.

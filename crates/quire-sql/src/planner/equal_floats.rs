@@ -7,29 +7,30 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Fields};
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::min;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SortExpr, lit, when,
-};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, SortExpr, lit, when};
 use quire_functions::functions::{
     CANONICAL, canonical, canonical_array, equal_to, float_extreme, has_twin_items, has_twin_parts, has_twins, shows_digits,
 };
 use quire_optimizer::{contains_node, varies};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::planner::compared_operands::{has_computed, input_schema};
+use crate::planner::group_keys::GroupKey;
 use crate::planner::sort_keys::SortKey;
 
-/// What a group's key is called as it is shown, with its number.
-const SHOWN: &str = "quire:shown";
-/// What such a key is called beside the one that is grouped by.
-const ORIGINAL: &str = "quire:original";
-
 const SORT_KEY: SortKey = SortKey { is_for: is_float, of: |expr, _| one(expr) };
+/// Of equal numerics one is shown with the digits that it has.
+const GROUP_KEY: GroupKey = GroupKey {
+    name: "quire:equal",
+    key: SORT_KEY,
+    one_of: |value, schema| value.get_type(schema).is_ok_and(|ty| is_shown(&ty)).then(|| min(value)),
+    typed: |chosen, _, _| chosen,
+};
 
 /// The plan with such keys and comparisons.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -38,7 +39,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         LogicalPlan::TableScan(scan) => !scan.filters.is_empty() && has_floats(scan.source.schema().fields()),
         _ => false,
     };
-    if !contains_node(&plan, |node| Ok(has_floats(node.schema().fields()) || filters_floats(node) || computes_floats(node)?))? {
+    if !contains_node(&plan, |node| Ok(has_floats(node.schema().fields()) || filters_floats(node) || has_computed(node, is_float)?))? {
         return Ok(plan);
     }
     plan.transform_up_throughout(|node| compared(node)?.transform_data(keyed)).map(|changed| changed.data)
@@ -48,38 +49,6 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 pub(super) fn apply_to(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let stored = Stored { inputs: vec![], is_scan: false };
     Ok(expr.transform_up(|expr| with_one_value(expr, schema, &stored))?.data)
-}
-
-/// Whether a node compares what it computes, of which no column need be.
-fn computes_floats(node: &LogicalPlan) -> Result<bool> {
-    let is_computed = |expr: &Expr| !matches!(expr, Expr::Column(_) | Expr::Literal(..));
-    let compared = |expr: &Expr| match expr {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() => {
-            vec![left.as_ref().clone(), right.as_ref().clone()]
-        }
-        Expr::InList(InList { expr, .. }) | Expr::Case(Case { expr: Some(expr), .. }) => vec![expr.as_ref().clone()],
-        _ => vec![],
-    };
-    let mut found = vec![];
-    node.apply_own_expressions(|expr| {
-        expr.apply(|expr| {
-            found.extend(compared(expr).into_iter().filter(is_computed));
-            Ok(TreeNodeRecursion::Continue)
-        })
-    })?;
-    if found.is_empty() {
-        return Ok(false);
-    }
-    let schema = input_schema(node)?;
-    Ok(found.iter().any(|expr| is_float(expr, &schema)))
-}
-
-/// The columns that a node's expressions are over.
-fn input_schema(node: &LogicalPlan) -> Result<DFSchema> {
-    match node {
-        LogicalPlan::TableScan(scan) => DFSchema::try_from_qualified_schema(scan.table_name.clone(), &scan.source.schema()),
-        other => Ok(merge_schema(&other.inputs())),
-    }
 }
 
 fn is_float(expr: &Expr, schema: &DFSchema) -> bool {
@@ -317,45 +286,23 @@ fn with_ties(mut aggregate: Aggregate) -> Transformed<Aggregate> {
     Transformed::new_transformed(aggregate, is_changed)
 }
 
-fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
+fn grouped(mut aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     let schema = aggregate.input.schema().clone();
-    let is_key = |expr: &Expr| is_float(expr, &schema);
-    if matches!(aggregate.group_expr.as_slice(), [Expr::GroupingSet(_)]) {
-        return of_sets(aggregate);
-    }
-    let is_distinct = |expr: &Expr| match expr.clone().unalias() {
+    let is_distinct = |expr: &&mut Expr| match Expr::clone(expr).unalias() {
         Expr::AggregateFunction(call) if call.params.distinct => {
             // Others show the rows.
             let is_plain = |arg: &Expr| call.func.name() == "count" || !arg.get_type(&schema).is_ok_and(|ty| has_twin_parts(&ty));
-            call.params.args.iter().any(|arg| is_key(arg) && is_plain(arg))
+            call.params.args.iter().any(|arg| is_float(arg, &schema) && is_plain(arg))
         }
         _ => false,
     };
-    if !aggregate.group_expr.iter().any(is_key) && !aggregate.aggr_expr.iter().any(is_distinct) {
-        return Ok(Transformed::no(LogicalPlan::Aggregate(aggregate)));
-    }
     let names = NamePreserver::new_for_projection();
-    let changed = |expr: Expr, change: &dyn Fn(Expr) -> Expr| {
-        let name = names.save(&expr);
-        name.restore(change(expr))
-    };
-    let Aggregate { input, group_expr, aggr_expr, schema: columns, .. } = aggregate;
-    // Of equal numerics one is shown with the digits that it has.
-    let has_digits = |key: &Expr| key.get_type(&schema).is_ok_and(|ty| is_shown(&ty));
-    let shown = |(at, key): (usize, &Expr)| has_digits(key).then(|| (at, min(key.clone().unalias()).alias(format!("{SHOWN}{at}"))));
-    let shown: Vec<(usize, Expr)> = group_expr.iter().enumerate().filter_map(shown).collect();
-    let groups = group_expr.into_iter().map(|key| if is_key(&key) { changed(key, &|key| one(key.unalias())) } else { key }).collect();
-    let functions = aggr_expr.into_iter().map(|function| if is_distinct(&function) { changed(function, &of_different) } else { function });
-    let functions = functions.chain(shown.iter().map(|(_, shown)| shown.clone())).collect();
-    let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, groups, functions)?);
-    if shown.is_empty() {
-        return Ok(Transformed::yes(grouped));
+    let mut is_changed = false;
+    for function in aggregate.aggr_expr.iter_mut().filter(is_distinct) {
+        (*function, is_changed) = (names.save(function).restore(of_different(function.clone())), true);
     }
-    let output = columns.columns().into_iter().enumerate().map(|(at, column)| match shown.iter().any(|(key, _)| *key == at) {
-        true => Expr::Column(Column::new_unqualified(format!("{SHOWN}{at}"))).alias_qualified(column.relation, column.name),
-        false => Expr::Column(column),
-    });
-    Ok(Transformed::yes(LogicalPlanBuilder::from(grouped).project(output.collect::<Vec<_>>())?.build()?))
+    let grouped = GROUP_KEY.groups(aggregate)?;
+    Ok(Transformed::new_transformed(grouped.data, grouped.transformed || is_changed))
 }
 
 /// `count(DISTINCT x)`.
@@ -369,56 +316,6 @@ fn of_different(function: Expr) -> Expr {
         }
         other => other,
     }
-}
-
-/// Of grouping sets the columns themselves are made one value. Numerics go with them as they are, to be shown.
-fn of_sets(mut aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
-    let schema = aggregate.input.schema().clone();
-    let mut keys = vec![];
-    for set in &aggregate.group_expr {
-        set.apply(|expr| {
-            keys.extend(expr.try_as_col().filter(|_| is_float(expr, &schema)).cloned());
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-    }
-    if keys.is_empty() {
-        return Ok(Transformed::no(LogicalPlan::Aggregate(aggregate)));
-    }
-    let has_digits = |key: &&Column| Expr::Column((*key).clone()).get_type(&schema).is_ok_and(|ty| is_shown(&ty));
-    let mut shown: Vec<Column> = vec![];
-    for key in keys.iter().filter(has_digits) {
-        if !shown.contains(key) {
-            shown.push(key.clone());
-        }
-    }
-    let columns = schema.columns().into_iter().map(|column| match keys.contains(&column) {
-        true => one(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
-        false => Expr::Column(column),
-    });
-    let originals = shown.iter().enumerate().map(|(at, key)| Expr::Column(key.clone()).alias(format!("{ORIGINAL}{at}")));
-    let columns: Vec<Expr> = columns.chain(originals).collect();
-    aggregate.input = Arc::new(LogicalPlanBuilder::from(aggregate.input.as_ref().clone()).project(columns)?.build()?);
-    if shown.is_empty() {
-        return Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)));
-    }
-    let Aggregate { input, group_expr, mut aggr_expr, schema: output, .. } = aggregate;
-    let named = |name: &str, at: usize| Expr::Column(Column::new_unqualified(format!("{name}{at}")));
-    aggr_expr.extend((0..shown.len()).map(|at| min(named(ORIGINAL, at)).alias(format!("{SHOWN}{at}"))));
-    let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, aggr_expr)?);
-    let output = output.columns().into_iter().map(|column| {
-        let expr = Expr::Column(column.clone());
-        match shown.iter().position(|key| *key == column) {
-            // NULL where the set is without it.
-            Some(at) => {
-                let null = lit(ScalarValue::try_from(&expr.get_type(&schema)?)?);
-                let shown = when(expr.is_null(), null).otherwise(named(SHOWN, at))?;
-                Ok(shown.alias_qualified(column.relation, column.name))
-            }
-            None => Ok(expr),
-        }
-    });
-    let output = output.collect::<Result<Vec<_>>>()?;
-    Ok(Transformed::yes(LogicalPlanBuilder::from(grouped).project(output)?.build()?))
 }
 
 /// Whether a constant is a zero of floats: of a plan that is kept for any constants, comparisons with it would be others.

@@ -3,7 +3,7 @@
 //! Constants whose result has no room in 128 bits are calculated as such numerics as well: `1e30 * 1e30`. So is a `bigint` beside
 //! twenty digits after the point.
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{ScalarFunction, WindowFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, WindowFrame, WindowFrameUnits, cast};
@@ -52,6 +52,13 @@ fn has_no_room(op: &BinaryOperator, integer: &Side, numeric: &Side) -> bool {
     matches!(op, Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq | Op::Plus | Op::Minus)
         && integer.ty == DataType::Int64
         && matches!(numeric.ty, DataType::Decimal128(_, scale) if needed + i64::from(scale) > DIGITS_MAX)
+}
+
+/// Whether the values of two columns are such.
+pub(super) fn have_no_room(columns: [&Field; 2]) -> bool {
+    let is_fine =
+        |column: &Field| matches!(column.data_type(), DataType::Decimal128(_, scale) if BIGINT_DIGITS + i64::from(*scale) > DIGITS_MAX);
+    columns.into_iter().any(is_fine) && columns.iter().any(|column| *column.data_type() == DataType::Int64)
 }
 
 /// Whether 128 bits have no room for what an operator makes of two constants, of which one is a numeric.

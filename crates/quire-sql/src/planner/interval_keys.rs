@@ -11,14 +11,14 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, NullTreatment};
-use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, binary_expr, when,
 };
-use quire_functions::functions::{interval_extreme, interval_length, over_frames};
+use quire_functions::functions::{extreme_by_key, interval_length, over_frames};
 use quire_optimizer::{contains_node, varies};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::planner::compared_operands::{has_computed, input_schema, is_extreme};
 use crate::planner::node_expressions::rewritten;
 use crate::planner::sort_keys::SortKey;
 
@@ -32,15 +32,12 @@ const SORT_KEY: SortKey = SortKey { is_for: is_key, of: |expr, _| interval_lengt
 
 /// The plan with such keys.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    // A window may be ordered by one that is no column.
-    let may_have_one = |node: &LogicalPlan| {
-        matches!(node, LogicalPlan::Window(_)) || node.schema().fields().iter().any(|field| is_interval(field.data_type()))
-    };
-    if !contains_node(&plan, |node| Ok(may_have_one(node)))? {
+    let has_column = |node: &LogicalPlan| node.schema().fields().iter().any(|field| is_interval(field.data_type()));
+    if !contains_node(&plan, |node| Ok(has_column(node) || has_computed(node, is_key)?))? {
         return Ok(plan);
     }
     plan.transform_up_throughout(|node| {
-        let schema = merge_schema(&node.inputs());
+        let schema = input_schema(&node)?;
         rewritten(node, |expr, _| looked_up(expr, &schema))?.transform_data(keyed)
     })
     .map(|changed| changed.data)
@@ -94,10 +91,8 @@ fn looked_up(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             let is_same = interval_length(value.clone()).eq(interval_length(other.clone()));
             Transformed::yes(when(is_same, null).otherwise(value.clone())?)
         }
-        Expr::WindowFunction(mut window)
-            if matches!(window.fun.name(), "min" | "max") && window.params.args.iter().all(|arg| is_key(arg, schema)) =>
-        {
-            window.fun = WindowFunctionDefinition::AggregateUDF(over_frames(interval_extreme(window.fun.name() == "max")));
+        Expr::WindowFunction(mut window) if is_extreme(window.fun.name()) && window.params.args.iter().all(|arg| is_key(arg, schema)) => {
+            window.fun = WindowFunctionDefinition::AggregateUDF(over_frames(extreme_by_key(window.fun.name() == "max")));
             Transformed::yes(Expr::WindowFunction(window))
         }
         other => Transformed::no(other),

@@ -1,6 +1,7 @@
 //! From a syntax tree to a physical plan: PostgreSQL's meaning of operators and subqueries, and plans that are kept.
 
 pub(crate) mod aggregates_in_order;
+mod array_extremes;
 pub(crate) mod calendar_frames;
 pub(crate) mod catalog_provider;
 pub(crate) mod changed_views;
@@ -9,6 +10,7 @@ pub(crate) mod citext;
 pub(crate) mod column_origins;
 pub(crate) mod column_pruning;
 mod compared_constants;
+mod compared_operands;
 pub(crate) mod comparison_keys;
 pub(crate) mod composites;
 mod computed_limits;
@@ -32,6 +34,7 @@ pub(crate) mod function_bodies;
 pub(crate) mod function_service;
 pub(crate) mod functional_dependencies;
 pub(crate) mod geometry_operators;
+mod group_keys;
 pub(crate) mod hstore_operators;
 pub(crate) mod immutability;
 pub(crate) mod in_subqueries;
@@ -43,6 +46,7 @@ pub(crate) mod interval_keys;
 mod joined_subqueries;
 mod joins_by_row;
 pub(crate) mod jsonb_operators;
+mod keyed_types;
 pub(crate) mod lateral_projections;
 pub(crate) mod locking_clauses;
 pub(crate) mod long_literals;

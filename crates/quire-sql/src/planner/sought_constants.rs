@@ -1,7 +1,7 @@
 //! `price IN (SELECT 1.5)` where the price is 1.50: a constant, on either side, may be equal to a value and have other bytes.
 //!
 //! The planner makes a comparison of it only later, and the optimizer may compute that by the bytes, as in `compared_constants`. So both sides
-//! become what they compare by, before that.
+//! become what they compare by, before that. So do a `bigint` and a numeric that leaves it no room.
 
 use std::sync::Arc;
 
@@ -16,6 +16,8 @@ use quire_optimizer::{contains_expression, contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::PlanWalk;
 
+use crate::planner::exact_operands::have_no_room;
+use crate::planner::keyed_types::is_keyed;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::operands::operand_field;
 
@@ -55,7 +57,7 @@ fn by_keys(value: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Resu
     let Some(key) = Key::of(&sought, given) else { return Ok(false) };
     let has_constant =
         |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(|item| !item.any_column_refs()));
-    if value.any_column_refs() && !contains_node(&rows, |node| Ok(has_constant(node)))? {
+    if value.any_column_refs() && !have_no_room([&sought, given]) && !contains_node(&rows, |node| Ok(has_constant(node)))? {
         return Ok(false);
     }
     let keys = rows.schema().columns().into_iter().map(|column| Ok(key.made_of(column.into())?.alias(KEY))).collect::<Result<Vec<_>>>()?;
@@ -81,7 +83,7 @@ impl Key {
     /// `None` where their bytes do.
     fn of(one: &Field, other: &Field) -> Option<Key> {
         let types = [one.data_type(), other.data_type()];
-        if types.iter().any(|ty| is_exact(ty)) {
+        if types.iter().any(|ty| is_exact(ty)) || have_no_room([one, other]) {
             return types.iter().all(|ty| is_exact(ty) || ty.is_numeric() && !ty.is_floating()).then_some(Key::Number);
         }
         if kindred(&types.map(Clone::clone)) == Some(SqlType::NUMERIC.array()) {
@@ -89,7 +91,7 @@ impl Key {
         }
         match SqlType::of_field(one).filter(|ty| types[0] == types[1] && SqlType::of_field(other) == Some(*ty))? {
             SqlType::Interval => Some(Key::Length),
-            ty if ty.is_document() && ty.has_keys() || matches!(ty, SqlType::Composite(_)) => Some(Key::Own(ty)),
+            ty if is_keyed(ty) && ty != SqlType::Citext => Some(Key::Own(ty)),
             _ => shows_digits(types[0]).then_some(Key::Digits),
         }
     }

@@ -118,7 +118,8 @@ fn is_of_same_type(one: &Expr, other: &Expr) -> bool {
     one == other
         || is_quoted(one) && is_quoted(other)
         || is_whole(one) && is_whole(other)
-        || said(one).is_some_and(|ty| said(other) == Some(ty))
+        // Numerics are of two kinds to the planner.
+        || said(one).is_some_and(|ty| ty != SqlType::NUMERIC && said(other) == Some(ty))
 }
 
 /// A column of VALUES that is planned, all of whose rows say the same of their type: defaults, casts and calls note it each in their own way.
