@@ -87,10 +87,14 @@ pub(super) fn udfs() -> [ScalarUDF; 4] {
 /// The type that values of these fields have in common, if it is one that Arrow's does not say and that operators go by. Beside a document there are
 /// only literals, which are of that type then; a `citext` is a text beside others.
 pub fn document_among<'f>(fields: impl Iterator<Item = &'f Field>) -> Option<SqlType> {
-    let known: Vec<SqlType> =
-        fields.filter(|field| !matches!(field.data_type(), DataType::Utf8 | DataType::Null)).filter_map(SqlType::of_field).collect();
-    let document = known.iter().copied().find(|ty| ty.goes_by_note())?;
-    (document != SqlType::Citext || known.iter().all(|ty| *ty == document)).then_some(document)
+    let typed: Vec<&Field> = fields.filter(|field| !matches!(field.data_type(), DataType::Utf8 | DataType::Null)).collect();
+    let known: Vec<SqlType> = typed.iter().copied().filter_map(SqlType::of_field).collect();
+    let is_ordered_array = |ty: SqlType| {
+        ty.element().is_some_and(|item| item.has_keys() || matches!(item, SqlType::Enum(_) | SqlType::Composite(_)))
+            && typed.iter().all(|field| *field.data_type() == ty.arrow())
+    };
+    let document = known.iter().copied().find(|ty| ty.goes_by_note() || is_ordered_array(*ty))?;
+    (document.element().unwrap_or(document) != SqlType::Citext || known.iter().all(|ty| *ty == document)).then_some(document)
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

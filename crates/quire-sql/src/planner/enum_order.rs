@@ -21,13 +21,15 @@ use crate::base::result::WireType;
 use crate::planner::column_origins::wire_type_of;
 use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
-use crate::planner::{array_extremes, citext, comparison_keys, composites, padded_texts, sorted_parts, unnested_arrays};
+use crate::planner::{array_extremes, citext, comparison_keys, composites, padded_texts, sorted_parts, union_literals, unnested_arrays};
 use crate::{SqlError, values};
 
 /// The plan as it was written, with its enums in order.
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     let plan = padded_texts::apply(citext::apply(sorted_parts::apply(array_extremes::apply(plan)?)?)?)?;
     let Some(types) = types(state) else { return Ok(plan) };
+    // `SELECT NULL UNION SELECT mood … ORDER BY 1`.
+    let plan = union_literals::apply(plan)?;
     let home = functions::home_of(state.config_options());
     // What is above a column that is found to be an enum must hear of it.
     let mut is_other = false;

@@ -21,6 +21,7 @@ pub(crate) mod dates_and_times;
 mod deep_laterals;
 mod determined_keys;
 mod display_scale;
+pub(crate) mod distinct_values;
 pub(crate) mod domain_checks;
 pub(crate) mod engine;
 pub(crate) mod enum_order;

@@ -116,7 +116,7 @@ fn has_one_type(union: &Union) -> bool {
 }
 
 /// Whether columns have the same types: the types that they say in their metadata, too.
-fn are_alike(one: &DFSchema, other: &DFSchema) -> bool {
+pub(super) fn are_alike(one: &DFSchema, other: &DFSchema) -> bool {
     let mut pairs = one.fields().iter().zip(other.fields());
     one.fields().len() == other.fields().len()
         && pairs.all(|(one, other)| one.data_type() == other.data_type() && one.metadata() == other.metadata())

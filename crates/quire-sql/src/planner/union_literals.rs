@@ -1,4 +1,4 @@
-//! `SELECT doc FROM t UNION ALL SELECT '{"a":1}'`, `SELECT 1 UNION SELECT '2'`: a quoted literal takes the type of the other queries, if that is no
+//! `SELECT doc FROM t UNION ALL SELECT '{"a":1}'`, `SELECT 1 UNION SELECT '2'`: a quoted literal, or NULL, takes the type of the other queries, if that is no
 //! text; in INTERSECT and EXCEPT, too. DataFusion would compare texts, or find no common type.
 
 use std::sync::Arc;
@@ -8,13 +8,14 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::FieldMetadata;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, Union, lit};
-use quire_functions::functions::{cast_scalar, cast_udf, document_among};
+use quire_functions::functions::{cast_scalar, cast_udf, document_among, is_exact};
 use quire_optimizer::contains_node;
 use quire_types::SqlType;
 use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::queries_of;
 use crate::planner::operands::is_of_session;
+use crate::planner::set_operations::are_alike;
 use crate::planner::untyped_literals::fitting;
 use crate::values::Home;
 
@@ -23,17 +24,22 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(!types(node).is_empty()))? {
         return Ok(plan);
     }
+    // What is above hears of the types.
+    let mut is_typed = false;
     let changed = plan.transform_up_throughout(|node| {
         let types = types(&node);
         match node {
             LogicalPlan::Union(union) => {
                 let inputs = union.inputs.into_iter().map(|input| read(input, &types)).collect::<Result<Vec<_>>>()?;
-                Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
+                let typed = Union::try_new_with_loose_types(inputs)?;
+                is_typed |= !are_alike(&typed.schema, &union.schema);
+                Ok(Transformed::yes(LogicalPlan::Union(typed)))
             }
             LogicalPlan::Join(mut join) if !types.is_empty() => {
                 (join.left, join.right) = (read(join.left, &types)?, read(join.right, &types)?);
                 LogicalPlan::Join(join).recompute_schema().map(Transformed::yes)
             }
+            other if is_typed => other.recompute_schema().map(Transformed::yes),
             other => Ok(Transformed::no(other)),
         }
     })?;
@@ -73,14 +79,7 @@ fn read(input: Arc<LogicalPlan>, types: &[(usize, SqlType)]) -> Result<Arc<Logic
     let mut is_changed = false;
     for &(at, ty) in types {
         let name = exprs[at].schema_name().to_string();
-        if let Expr::Literal(value @ ScalarValue::Utf8(Some(_)), None) = exprs[at].clone().unalias() {
-            let ty = fitting(&value, ty);
-            let literal = if is_of_session(&value, ty) {
-                cast_udf().call(vec![Expr::Literal(value, None), lit(ty.name())])
-            } else {
-                let noted = ty.goes_by_note().then(|| FieldMetadata::from(&ty.field("", true)));
-                Expr::Literal(cast_scalar(&value, ty, &Home::unknown())?, noted)
-            };
+        if let Some(literal) = typed(exprs[at].clone().unalias(), ty)? {
             exprs[at] = literal.alias(name);
             is_changed = true;
         }
@@ -89,4 +88,20 @@ fn read(input: Arc<LogicalPlan>, types: &[(usize, SqlType)]) -> Result<Arc<Logic
         return Ok(input);
     }
     Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(exprs, projection.input.clone())?)))
+}
+
+/// A constant without a type, as one of this.
+fn typed(constant: Expr, ty: SqlType) -> Result<Option<Expr>> {
+    let noted = |ty: SqlType| ty.element().unwrap_or(ty).is_noted_in_arrays().then(|| FieldMetadata::from(&ty.field("", true)));
+    Ok(match constant {
+        Expr::Literal(value @ ScalarValue::Utf8(Some(_)), None) => Some(match fitting(&value, ty) {
+            ty if is_of_session(&value, ty) => cast_udf().call(vec![Expr::Literal(value, None), lit(ty.name())]),
+            ty => Expr::Literal(cast_scalar(&value, ty, &Home::unknown())?, noted(ty)),
+        }),
+        // Numbers meet later, when all their kinds are known.
+        Expr::Literal(ScalarValue::Null, None) if !ty.arrow().is_numeric() && !is_exact(&ty.arrow()) => {
+            Some(Expr::Literal(ScalarValue::try_from(ty.arrow())?, noted(ty)))
+        }
+        _ => None,
+    })
 }

@@ -231,6 +231,7 @@ fn physical_plan<'a>(
         let plan = quire_optimizer::with_null_keys(plan.clone())?;
         let plan = quire_optimizer::with_build_sides(&plan, Arc::new(Manifests), session.config_options())?;
         let plan = crate::planner::repeated_keys::apply(plan)?;
+        let plan = crate::planner::distinct_values::apply(plan)?;
         let plan = crate::planner::equal_floats::apply(plan)?;
         let plan = crate::planner::comparison_keys::apply(plan)?;
         let plan = crate::planner::interval_keys::apply(plan)?;
