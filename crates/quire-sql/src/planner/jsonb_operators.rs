@@ -1,7 +1,7 @@
 //! What operators mean where an operand is a `jsonb`: functions of ours, and comparisons of what such values compare by.
 
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{BinaryExpr, Expr};
+use datafusion::logical_expr::{BinaryExpr, Expr, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{as_document, document_among, jsonb_key};
 use quire_types::SqlType;
@@ -65,4 +65,11 @@ pub(super) fn chosen(expr: Expr, schema: &DFSchema) -> Expr {
         Some(ty) => as_document(expr, ty),
         None => expr,
     }
+}
+
+/// An array of which it has forgotten so; anything else as it is.
+pub(super) fn unnoted(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let is_noted = operand_field(&expr, schema)
+        .is_ok_and(|field| field.data_type().is_nested() && document_among([field.as_ref()].into_iter()).is_some());
+    if is_noted { when(lit(true), expr).end() } else { Ok(expr) }
 }

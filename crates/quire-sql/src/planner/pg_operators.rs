@@ -33,7 +33,7 @@ use crate::planner::{
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
 use crate::syntax::type_names::roomy;
-use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED};
+use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED, UNNOTED};
 use crate::values::{Home, MARKED_MIN};
 
 /// Aggregates whose result depends on the order of rows.
@@ -48,6 +48,9 @@ impl ExprPlanner for PgOperators {
         let RawBinaryExpr { op, left, right } = raw;
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == INTEGER) {
             return Ok(PlannerResult::Planned(narrowed(Side::of(left, DataType::Int64)).expr));
+        }
+        if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == UNNOTED) {
+            return jsonb_operators::unnoted(left, schema).map(PlannerResult::Planned);
         }
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == CHOSEN) {
             let left = untyped_literals::in_results(left, schema)?;

@@ -14,6 +14,9 @@ pub(crate) const INTEGER: [&str; 2] = ["quire", "int4"];
 /// The operator by which `operators` is asked what CASE gives, when its results have types.
 pub(crate) const CHOSEN: [&str; 2] = ["quire", "chosen"];
 
+/// The operator by which `operators` is asked for an array without a note of whose its items are.
+pub(crate) const UNNOTED: [&str; 2] = ["quire", "unnoted"];
+
 /// The operator by which `operators` is asked whether what `unnest` takes is a multirange: the planner makes rows of arrays.
 pub(crate) const UNNESTED: [&str; 2] = ["quire", "unnested"];
 

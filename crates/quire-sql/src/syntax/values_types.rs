@@ -3,14 +3,16 @@
 //! A `numeric(12,2)` is a decimal to Arrow, a `uuid` bytes; what they are besides is noted with them, and the planner takes no list in which one
 //! row has a note and another has none, or another one.
 
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, UnaryOperator, Value, Values};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, BinaryOperator, DataType, Expr, UnaryOperator, Value, Values};
 use quire_functions::functions::{kindred, written_scale};
 use quire_types::SqlType;
 
 use crate::syntax::ast::{call, is_row};
 use crate::syntax::casts::{ast_type, cast, cast_parts, cast_to};
 use crate::syntax::column_names::is_column;
+use crate::syntax::expressions::{binary, null, taken};
 use crate::syntax::type_names::{roomy, sql_type};
+use crate::syntax::type_operators::UNNOTED;
 use crate::syntax::user_calls::may_vary;
 
 /// More rows are data that a program has written out, and to plan a query for each would take longer than all the rest.
@@ -65,7 +67,7 @@ pub(crate) fn agree(values: &mut Values) {
         // A table's columns are noted with their numbers, too.
         if values.rows.len() > 1 && values.rows.iter().any(|row| is_column(&row[column])) {
             let items = values.rows.iter_mut().map(|row| &mut row[column]).filter(|item| !matches!(item, Expr::Value(_)));
-            items.for_each(|item| *item = call("coalesce", vec![item.clone()]));
+            items.for_each(without_note);
             continue;
         }
         let Some(first) = said.iter().position(|said| matches!(said, Said::Noted(_))) else { continue };
@@ -130,8 +132,14 @@ fn may_be_number(item: &Expr) -> bool {
 pub(crate) fn arrays_without_notes(values: &mut Values) {
     if values.rows.len() > 1 {
         let items = values.rows.iter_mut().flat_map(|row| row.iter_mut());
-        items.filter(|item| matches!(item, Expr::Array(_))).for_each(|item| *item = call("coalesce", vec![item.clone()]));
+        items.filter(|item| matches!(item, Expr::Array(_))).for_each(without_note);
     }
+}
+
+/// `coalesce` gives what it is given without one, but for documents and some arrays.
+fn without_note(item: &mut Expr) {
+    let op = BinaryOperator::PGCustomBinaryOperator(UNNOTED.map(str::to_string).to_vec());
+    *item = binary(call("coalesce", vec![taken(item)]), op, null());
 }
 
 fn is_quoted(item: &Expr) -> bool {
