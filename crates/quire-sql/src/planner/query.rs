@@ -12,7 +12,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
-use datafusion::execution::memory_pool::MemoryPool;
+use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool};
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
@@ -356,11 +356,13 @@ fn has_hash_join(plan: &dyn ExecutionPlan) -> bool {
     plan.downcast_ref::<HashJoinExec>().is_some() || plan.children().into_iter().any(|child| has_hash_join(child.as_ref()))
 }
 
-/// Waits until what a dropped stream held is free, which the next attempt wants: its tasks end a moment after it.
+/// Waits until what a dropped stream held is free, which the next attempt wants: its tasks end a moment after it. On a busy machine that
+/// is longer than anybody could tell it from what others hold, so while most of the pool is taken the wait goes on.
 async fn released(pool: &dyn MemoryPool) {
+    let has_room = |held: usize| !matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if held > limit / 2);
     let (mut held, mut steady) = (pool.reserved(), 0);
     for _ in 0..LOOKS_MAX {
-        if held == 0 || steady == STEADY_LOOKS {
+        if held == 0 || steady >= STEADY_LOOKS && has_room(held) {
             break;
         }
         clock::sleep(LOOK_EVERY).await;

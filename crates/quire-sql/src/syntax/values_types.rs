@@ -133,13 +133,28 @@ pub(crate) fn arrays_without_notes(values: &mut Values) {
     if values.rows.len() > 1 {
         let items = values.rows.iter_mut().flat_map(|row| row.iter_mut());
         items.filter(|item| matches!(item, Expr::Array(_))).for_each(without_note);
+        values.rows.iter_mut().flat_map(|row| row.iter_mut()).filter(|item| is_choice(item)).for_each(array_without_note);
+    }
+}
+
+fn is_choice(item: &Expr) -> bool {
+    match item {
+        Expr::Case { .. } => true,
+        Expr::Function(call) => {
+            ["coalesce", "nullif", "greatest", "least"].iter().any(|name| call.name.to_string().eq_ignore_ascii_case(name))
+        }
+        _ => false,
     }
 }
 
 /// `coalesce` gives what it is given without one, but for documents and some arrays.
 fn without_note(item: &mut Expr) {
-    let op = BinaryOperator::PGCustomBinaryOperator(UNNOTED.map(str::to_string).to_vec());
-    *item = binary(call("coalesce", vec![taken(item)]), op, null());
+    *item = call("coalesce", vec![taken(item)]);
+    array_without_note(item);
+}
+
+fn array_without_note(item: &mut Expr) {
+    *item = binary(taken(item), BinaryOperator::PGCustomBinaryOperator(UNNOTED.map(str::to_string).to_vec()), null());
 }
 
 fn is_quoted(item: &Expr) -> bool {
