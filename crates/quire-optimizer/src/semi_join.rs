@@ -123,6 +123,10 @@ impl SemiJoin {
         let Some(names) = columns.iter().map(|column| name_of(*column, schema)).collect::<Option<Vec<Column>>>() else {
             return Ok(None);
         };
+        // DataFusion 55.2 (`PushDownFilter`) takes a name without a relation, as a union's are, for the other input's column of that name.
+        if names.iter().any(|name| name.relation.is_none() && self.join.right.schema().has_column_with_unqualified_name(&name.name)) {
+            return Ok(None);
+        }
         let renamed: HashMap<&Column, &Column> = self.names.iter().zip(&names).collect();
         let mut on = Vec::with_capacity(self.join.on.len());
         for (key, other) in &self.join.on {

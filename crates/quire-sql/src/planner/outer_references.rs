@@ -77,7 +77,16 @@ pub(super) fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> 
         let outer_ref_columns = subquery.outer_ref_columns.iter().filter(|expr| !known(expr)).cloned().collect();
         Ok(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: subquery.spans })
     };
-    let changed = plan.transform_up(|node| {
+    // LATERAL, as in a view, may read a relation that is called like one further out.
+    let mut beside = vec![];
+    let is_join = matches!(plan, LogicalPlan::Join(_));
+    let plan = plan.map_children(|input| {
+        let mut values = values.clone();
+        values.retain(|column, _| !holds(&beside, column));
+        beside.extend(is_join.then(|| input.schema().clone()));
+        substituted(input, &values).map(Transformed::yes)
+    })?;
+    let changed = plan.transform_data(|node| {
         if let LogicalPlan::Subquery(subquery) = &node
             && outer_references(&subquery.subquery)?.is_empty()
         {
