@@ -43,6 +43,7 @@ mod psql;
 mod psql_golden;
 mod query_strings;
 mod raw;
+mod read_leases;
 mod released;
 mod rights;
 mod row_security;

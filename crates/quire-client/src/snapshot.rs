@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quire_kit::clock;
+use quire_kit::clock::{self, Instant};
 use quire_proto::v1;
 use quire_types::{CatalogChange, Change, Lsn, TableId};
 use tokio::sync::oneshot;
@@ -47,6 +47,15 @@ struct Known {
     view: Arc<View>,
     /// How often they had when it was asked for.
     definitions: u64,
+    /// It is the latest until then.
+    leased_until: Instant,
+}
+
+impl State {
+    /// What is known, if it has every definition that was committed through this client.
+    fn latest(&self) -> Option<&Known> {
+        self.known.as_ref().filter(|known| known.definitions == self.definitions)
+    }
 }
 
 /// One whole answer, checked.
@@ -58,22 +67,29 @@ struct Answer {
     rows: Vec<v1::SnapshotRows>,
     /// By name only.
     segments: Vec<v1::NamedSegments>,
+    leased_until: Instant,
 }
 
 impl StorageClient {
     /// The state of the database at or after every commit that was acknowledged, to anyone, before this call.
     ///
-    /// Callers share a request only if it was sent after they asked; there is at most one on its way.
+    /// Callers share a request only if it was sent after they asked; there is at most one on its way. None is sent while the leader's promise
+    /// holds that nothing is committed.
     pub async fn snapshot(&self) -> Result<Arc<View>, ClientError> {
-        let (sender, receiver) = oneshot::channel();
-        {
+        let receiver = {
             let mut state = self.inner.snapshots.state.lock();
+            if let Some(known) = state.latest().filter(|known| clock::now() < known.leased_until) {
+                metrics::counter!("quire_client_leased_snapshots_total").increment(1);
+                return Ok(known.view.clone());
+            }
+            let (sender, receiver) = oneshot::channel();
             state.waiting.push(sender);
             if !state.running {
                 state.running = true;
                 quire_kit::threads::serve("snapshots", serve(self.inner.clone()));
             }
-        }
+            receiver
+        };
         let deadline = self.inner.deadlines.snapshot;
         match clock::timeout(deadline, receiver).await {
             Ok(Ok(result)) => result,
@@ -87,8 +103,7 @@ impl StorageClient {
 
     /// The last snapshot that was taken, if it has every definition that was committed through this client.
     pub fn latest_view(&self) -> Option<Arc<View>> {
-        let state = self.inner.snapshots.state.lock();
-        state.known.as_ref().filter(|known| known.definitions == state.definitions).map(|known| known.view.clone())
+        self.inner.snapshots.state.lock().latest().map(|known| known.view.clone())
     }
 
     /// Definitions have changed, or storage would have nothing to do with the last snapshot: [`StorageClient::latest_view`] waits for the next.
@@ -197,6 +212,7 @@ async fn ask(node: &Node, known: Option<&Known>) -> Result<Answer, Status> {
         names_only: true,
     };
     let mut answer: Option<Answer> = None;
+    let asked = clock::now();
     for part in snapshot_calls::ask(node, request).await? {
         let answer = answer.get_or_insert_with(|| Answer {
             log_id: part.log_id.clone(),
@@ -205,6 +221,8 @@ async fn ask(node: &Node, known: Option<&Known>) -> Result<Answer, Status> {
             changes: vec![],
             rows: vec![],
             segments: vec![],
+            // A little less: the leader's clock may run faster.
+            leased_until: asked + Duration::from_micros(part.lease_us.into()) * 15 / 16,
         });
         if answer.log_id != part.log_id || answer.lsn.0 != part.lsn || answer.full != part.full {
             return Err(Status::data_loss("the parts of a snapshot disagree"));
@@ -258,6 +276,6 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
         }
     };
     state.trouble = None;
-    state.known = Some(Known { log_id: answer.log_id, view: view.clone(), definitions });
+    state.known = Some(Known { log_id: answer.log_id, view: view.clone(), definitions, leased_until: answer.leased_until });
     Ok(view)
 }

@@ -24,6 +24,8 @@ mod rpc;
 
 mod replica;
 
+mod read_leases;
+
 mod raft;
 
 mod persist;

@@ -58,6 +58,8 @@ const HEARTBEAT_MS: u64 = 150;
 /// votes when it and a random time between the two have passed in silence: after 1.5 to 2 s, so that the group goes on within three. That is ten
 /// heartbeats: a busy two-core machine delays a few now and then.
 const ELECTION_MS: (u64, u64) = (500, 1000);
+/// Nobody else leads while a [read lease](crate::read_leases) holds, if a majority has answered what the leader sent so long before it began.
+pub(crate) const LEASED_ANSWER_AGE_MAX: Duration = Duration::from_millis(ELECTION_MS.1 - 100);
 const _: () = assert!(ELECTION_MS.0 + ELECTION_MS.1 >= 10 * HEARTBEAT_MS, "a late heartbeat is no reason for an election");
 /// Log entries between state machine snapshots, and entries kept behind one for followers a little behind.
 const SNAPSHOT_ENTRIES: u64 = 20_000;
@@ -188,7 +190,7 @@ impl StorageNode {
                 holds: holds.clone(),
             }));
         task::spawn("raft watch", stop_when_raft_fails(raft.clone(), published.clone(), shutdown.clone()));
-        let leaving = leadership_transfer::leave(raft.clone(), reach.clone(), shutdown.clone());
+        let leaving = leadership_transfer::leave(replica.clone(), reach.clone(), shutdown.clone());
         let mut serving = (port.serve)(services, leaving.boxed());
         let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
         let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), options.compact.clone()));
@@ -229,7 +231,7 @@ impl StorageNode {
             task::spawn("advisory locks", locks.run(shutdown.clone())),
             task::spawn(
                 "watch the disk",
-                leadership_transfer::run_room_watch(raft.clone(), reach.clone(), space.clone(), shutdown.clone()),
+                leadership_transfer::run_room_watch(replica.clone(), reach.clone(), space.clone(), shutdown.clone()),
             ),
         ];
         let membership = Arc::new(gate.membership());

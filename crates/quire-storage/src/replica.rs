@@ -15,10 +15,12 @@ use quire_log::Level;
 use quire_proto::encode_entry;
 use quire_types::{Change, DeltaMeta, LogEntry, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId, View};
 
+use crate::node::LEASED_ANSWER_AGE_MAX;
 use crate::persist::delta_key;
 use crate::raft::agreed::Agreed;
 use crate::raft::large_entries::Ahead;
 use crate::raft::{Group, Horizon, Proposal, Raft};
+use crate::read_leases::{LEASE, ReadLeases};
 use crate::recent_notifications::{Notified, ToldBy};
 use crate::store::{Family, OrderedStore, StoreFailure};
 
@@ -224,11 +226,12 @@ pub(crate) struct Replica {
     pub(crate) store: Arc<dyn OrderedStore>,
     published: Arc<Published>,
     ahead: Arc<Ahead>,
+    pub(crate) leases: ReadLeases,
 }
 
 impl Replica {
     pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<Published>, ahead: Arc<Ahead>) -> Replica {
-        Replica { raft, store, published, ahead }
+        Replica { raft, store, published, ahead, leases: ReadLeases::new() }
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -341,6 +344,7 @@ impl Replica {
 
     async fn write(&self, proposal: Proposal) -> Result<Vec<Outcome>, ProposeError> {
         self.check_leads()?;
+        let _changing = self.leases.end().await;
         for bytes in proposal.parts() {
             self.ahead.send(bytes).await;
         }
@@ -372,6 +376,21 @@ impl Replica {
             return Ok(());
         }
         self.confirm(Some(Duration::ZERO)).await
+    }
+
+    /// Likewise; and for how long from the call nothing more is committed, which is no time unless [that pays](crate::read_leases).
+    pub(crate) async fn linearize_leased(&self) -> Result<Duration, ProposeError> {
+        // Raft by itself hands over the lead of a node that votes no more, 150 ms after that is committed.
+        if self.leases.grant() && self.votes() {
+            return self.confirm(Some(LEASED_ANSWER_AGE_MAX)).await.map(|()| LEASE);
+        }
+        self.linearize().await.map(|()| Duration::ZERO)
+    }
+
+    fn votes(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.voter_ids().any(|id| id == metrics.id)
     }
 
     /// Waits until a majority has answered this node as its leader; what it asked may be so old, and as old as the lease when nothing is said.

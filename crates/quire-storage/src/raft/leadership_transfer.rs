@@ -11,6 +11,7 @@ use quire_proto::v1;
 
 use super::Raft;
 use super::peer_connections::Reach;
+use crate::replica::Replica;
 use crate::space::Space;
 
 /// A node that does not say by then how it is would not be quick to lead either.
@@ -31,7 +32,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// From the moment that a successor is named this node takes no commits, and there is no way back. So it names none that would have to catch
 /// up first.
-pub(crate) async fn hand_over(raft: &Raft, reach: &Reach, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+async fn hand_over(replica: &Replica, reach: &Reach, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+    let raft = replica.raft();
     if !raft.is_leader() {
         return false;
     }
@@ -46,6 +48,7 @@ pub(crate) async fn hand_over(raft: &Raft, reach: &Reach, is_fit: fn(&v1::Status
     let mut is_named = false;
     while let Some(successor) = successors.next().await {
         let Some(successor) = successor else { continue };
+        let _changing = replica.leases.end().await;
         if raft.trigger().transfer_leader(successor).await.is_err() {
             return false;
         }
@@ -87,13 +90,13 @@ async fn is_succeeded_within(raft: &Raft, patience: Duration) -> bool {
 }
 
 /// Completes when the node may stop serving: at shutdown, when another node leads or none can.
-pub(crate) async fn leave(raft: Raft, reach: Reach, shutdown: Shutdown) {
+pub(crate) async fn leave(replica: Arc<Replica>, reach: Reach, shutdown: Shutdown) {
     shutdown.triggered().await;
-    hand_over(&raft, &reach, |_| true).await;
+    hand_over(&replica, &reach, |_| true).await;
 }
 
 /// While the disk is full, another node leads if one has room. Runs until `shutdown`.
-pub(crate) async fn run_room_watch(raft: Raft, reach: Reach, space: Arc<Space>, shutdown: Shutdown) {
+pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Reach, space: Arc<Space>, shutdown: Shutdown) {
     let mut interval = LOOK_INTERVAL;
     loop {
         tokio::select! {
@@ -102,11 +105,11 @@ pub(crate) async fn run_room_watch(raft: Raft, reach: Reach, space: Arc<Space>, 
             () = clock::sleep(interval) => {}
         }
         interval = LOOK_INTERVAL;
-        if !raft.is_leader() {
+        if !replica.is_leader() {
             continue;
         }
         let Err(reason) = space.check() else { continue };
-        if hand_over(&raft, &reach, |status| status.has_room == Some(true)).await {
+        if hand_over(&replica, &reach, |status| status.has_room == Some(true)).await {
             tracing::warn!(reason, "this node has no room for new commits: another one leads now");
         } else {
             interval = RETRY_INTERVAL;

@@ -77,10 +77,10 @@ impl StorageService {
         caught_up.await.map_err(|_| Status::unavailable("this node has not caught up with the log"))
     }
 
-    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<Since, Status> {
-        self.replica.linearize().await.map_err(propose_status)?;
+    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(Since, Duration), Status> {
+        let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
         let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
-        since.ok_or_else(|| Status::unavailable("the log is being set up"))
+        Ok((since.ok_or_else(|| Status::unavailable("the log is being set up"))?, lease))
     }
 
     async fn snapshot_parts(&self, request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
@@ -89,12 +89,15 @@ impl StorageService {
         let result = self.take_snapshot(request).await;
         let milliseconds = clock::since(began).as_secs_f64() * 1e3;
         match &result {
-            Ok(since) => tracing::debug!(rpc = "snapshot", known_lsn, lsn = since.lsn.0, full = since.full, milliseconds, outcome = "ok"),
+            Ok((since, _)) => {
+                tracing::debug!(rpc = "snapshot", known_lsn, lsn = since.lsn.0, full = since.full, milliseconds, outcome = "ok")
+            }
             Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
         }
-        let since = result?;
+        let (since, lease) = result?;
         let rows = rows_along(&since);
-        Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(Ok))))
+        let leased = move |part| Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, ..part });
+        Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(leased))))
     }
 
     /// An earlier point, or in words why there is none.

@@ -11,6 +11,7 @@ mod client;
 mod cures;
 mod disk;
 mod group;
+mod leases;
 mod ledger;
 mod network;
 mod story;
@@ -114,6 +115,13 @@ fn a_leader_has_a_successor_soon() {
     for seed in setting("QUIRE_SIM_SEEDS").map_or(1..4, |seeds| range(&seeds)) {
         run_story(seed, successors::tell(Duration::ZERO, GOES_ON_WITHIN));
         run_story(seed, successors::tell(SLOW, SLOW_GOES_ON_WITHIN));
+    }
+}
+
+#[test]
+fn nothing_is_committed_while_a_read_lease_holds() {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..3, |seeds| range(&seeds)) {
+        run_story(seed, leases::tell());
     }
 }
 

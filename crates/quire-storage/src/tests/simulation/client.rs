@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quire_kit::{clock, random};
+use quire_kit::clock::{self, Instant};
+use quire_kit::random;
 use quire_proto::v1;
 use quire_proto::v1::admin_client::AdminClient;
 use quire_proto::v1::storage_client::StorageClient;
@@ -30,7 +31,12 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(network: Network, name: Name) -> Client {
-        Client { network, name, leader: 1 }
+        Client::at(network, name, 1)
+    }
+
+    /// One that takes this node for the leader.
+    pub(super) fn at(network: Network, name: Name, leader: Name) -> Client {
+        Client { network, name, leader }
     }
 
     /// Asks one node after the other; `None` when there was no answer in time.
@@ -85,6 +91,17 @@ impl Client {
             async move { storage(line).snapshot(request).await?.into_inner().message().await }
         });
         part.await.flatten().map(|part| (part.log_id, Lsn(part.lsn)))
+    }
+
+    /// Where the log is now, and until when it stays there, if that is promised.
+    pub(super) async fn leased_snapshot(&mut self, log: &str, known: Lsn) -> Option<(Lsn, Option<Instant>)> {
+        let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, names_only: false };
+        let answer = self.ask(|line| {
+            let request = request.clone();
+            async move { Ok((clock::now(), storage(line).snapshot(request).await?.into_inner().message().await?)) }
+        });
+        let (asked, part) = answer.await?;
+        part.map(|part| (Lsn(part.lsn), (part.lease_us > 0).then(|| asked + Duration::from_micros(part.lease_us.into()))))
     }
 
     /// What the log remembers of a transaction.

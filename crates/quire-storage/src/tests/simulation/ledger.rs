@@ -59,6 +59,11 @@ impl Ledger {
         self.0.lock().log.clone()
     }
 
+    /// The last position that somebody was told.
+    pub(super) fn known(&self) -> Lsn {
+        self.0.lock().known
+    }
+
     /// The longest time since the last such question in which nobody was told of a commit.
     pub(super) fn silence(&self) -> Duration {
         let mut state = self.0.lock();

@@ -1,0 +1,126 @@
+//! Read leases: while much is read and nothing written, the leader promises with a snapshot that it will be the latest for some milliseconds.
+//!
+//! Whatever could break the promise waits for its end: a proposal, or giving the lead away.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
+
+/// How long a promise holds, and so the longest that a write waits.
+pub(crate) const LEASE: Duration = Duration::from_millis(5);
+/// None is made so soon after a write: waiting takes a fiftieth of the writers' time at most.
+const QUIET: Duration = Duration::from_millis(250);
+/// Nor before so many snapshots were asked for without a pause: they have cost about what a write would wait.
+const SERIES: u32 = 16;
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// What a node has promised.
+pub(crate) struct ReadLeases(Mutex<State>);
+
+struct State {
+    until: Instant,
+    changes: usize,
+    last_changed: Instant,
+    last_asked: Instant,
+    series: u32,
+}
+
+/// While it lives, nothing is promised.
+#[must_use]
+pub(crate) struct Changing<'a>(&'a ReadLeases);
+
+impl ReadLeases {
+    /// What the process before this one has promised still holds.
+    pub(crate) fn new() -> ReadLeases {
+        let now = clock::now();
+        ReadLeases(Mutex::new(State { until: now + LEASE, changes: 0, last_changed: now, last_asked: now, series: 0 }))
+    }
+
+    /// A snapshot is asked for. True when this node changes nothing for [`LEASE`] from now, and has no change under way.
+    pub(crate) fn grant(&self) -> bool {
+        let mut state = self.0.lock();
+        let now = clock::now();
+        state.series = if now - state.last_asked < PAUSE { state.series.saturating_add(1) } else { 1 };
+        state.last_asked = now;
+        let is_granted = state.changes == 0 && state.series >= SERIES && now - state.last_changed >= QUIET;
+        if is_granted {
+            state.until = now + LEASE;
+        }
+        is_granted
+    }
+
+    /// Waits until no promise holds.
+    pub(crate) async fn end(&self) -> Changing<'_> {
+        let until = {
+            let mut state = self.0.lock();
+            state.changes += 1;
+            state.until
+        };
+        let changing = Changing(self);
+        let left = until.saturating_duration_since(clock::now());
+        if !left.is_zero() {
+            metrics::counter!("quire_storage_lease_waits_total").increment(1);
+            clock::sleep(left).await;
+        }
+        changing
+    }
+}
+
+impl Drop for Changing<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.0.lock();
+        state.changes -= 1;
+        state.last_changed = clock::now();
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt;
+    use quire_kit::simulation;
+
+    use super::*;
+
+    /// How many of so many snapshots in a row have a lease.
+    fn granted(leases: &ReadLeases, asked: u32) -> usize {
+        (0..asked).filter(|_| leases.grant()).count()
+    }
+
+    #[test]
+    fn only_a_series_of_reads_in_a_quiet_time_has_leases() {
+        let story = async {
+            let leases = ReadLeases::new();
+            assert_eq!(granted(&leases, 2 * SERIES), 0);
+            clock::sleep(QUIET).await;
+            assert_eq!(granted(&leases, SERIES + 1), 2);
+            clock::sleep(LEASE).await;
+            assert!(leases.grant());
+            clock::sleep(PAUSE).await;
+            assert!(!leases.grant());
+            assert!(leases.end().now_or_never().is_some());
+            assert_eq!(granted(&leases, 2 * SERIES), 0);
+        };
+        simulation::run(1, story).unwrap();
+    }
+
+    #[test]
+    fn a_change_waits_for_what_was_promised_and_nothing_is_until_it_is_over() {
+        let story = async {
+            let leases = ReadLeases::new();
+            assert!(leases.end().now_or_never().is_none());
+            clock::sleep(QUIET).await;
+            assert_eq!(granted(&leases, SERIES), 1);
+            let began = clock::now();
+            let (changing, meanwhile) = tokio::join!(biased; leases.end(), async { leases.grant() });
+            assert!(clock::since(began) >= LEASE && !meanwhile);
+            clock::sleep(2 * QUIET).await;
+            assert_eq!(granted(&leases, SERIES), 0);
+            drop(changing);
+            clock::sleep(QUIET).await;
+            assert_eq!(granted(&leases, SERIES), 1);
+        };
+        simulation::run(1, story).unwrap();
+    }
+}
