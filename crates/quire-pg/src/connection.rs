@@ -11,11 +11,12 @@ use futures::{FutureExt, StreamExt};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, NotificationResponse, ReadyForQuery, TransactionStatus as Status};
 use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
-use quire_kit::{Shutdown, clock, threads};
+use quire_kit::{Shutdown, clock};
 use quire_sql::{Inbox, Parsed, Response, Session, Shared, SqlError, TransactionStatus};
 
 use crate::extended::Extended;
 use crate::frame::Incoming;
+use crate::place::Place;
 use crate::results::Results;
 use crate::rows::{Formats, row_description};
 use crate::serve::{Door, FAREWELL, Interrupt};
@@ -228,7 +229,7 @@ impl Connection {
     /// Commits what a pipeline of the extended protocol did, or rolls back when part of it failed.
     async fn end_pipeline(&mut self) -> Result<(), WireError> {
         if std::mem::take(&mut self.pipeline)
-            && let Err(error) = self.guarded(self.session.ends_briefly(), |session| session.end_implicit().boxed()).await?
+            && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit().boxed()).await?
         {
             self.send_error(&error);
         }
@@ -301,10 +302,13 @@ impl Connection {
             }
             let (began, sent) = (clock::now(), self.wire.total());
             let summary = statement.summary();
-            let is_brief = self.session.is_brief(&statement);
+            let place = match self.session.begins_briefly(&statement) {
+                Some(takes_long) => Place::HereUntil(takes_long),
+                None => Place::of(self.session.is_brief(&statement)),
+            };
             let outcome = match statement.portal_command().filter(|(name, _)| self.extended.has(name)) {
                 Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await?,
-                None => match self.guarded(is_brief, |session| session.run(statement).boxed()).await? {
+                None => match self.guarded(place, |session| session.run(statement).boxed()).await? {
                     Ok(response) => self.respond(response).await?,
                     Err(error) => Err(error),
                 },
@@ -320,7 +324,9 @@ impl Connection {
                 }
             }
         }
-        if several && let Err(error) = self.guarded(self.session.ends_briefly(), |session| session.end_implicit().boxed()).await? {
+        if several
+            && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit().boxed()).await?
+        {
             if !failed {
                 self.send_error(&error);
             }
@@ -338,7 +344,7 @@ impl Connection {
         let sql: Arc<str> = sql.into();
         let text = sql.clone();
         // The session has long texts parsed elsewhere by itself.
-        let parsed = self.guarded(true, |session| session.parse(text).boxed()).await?;
+        let parsed = self.guarded(Place::Here, |session| session.parse(text).boxed()).await?;
         if let Err(error) = &parsed {
             self.log(|| sql.trim().chars().take(LOGGED_CHARACTERS).collect(), began, 0, Err(error));
         }
@@ -352,19 +358,18 @@ impl Connection {
         SqlError::internal("the statement failed because of a bug; the server's log has more")
     }
 
-    /// Runs a piece of the session's work: here if it is brief, and where statements run if not. A panic in it ends the statement, not the
-    /// connection; a client that leaves ends it too.
+    /// Runs a piece of the session's work. A panic in it ends the statement, not the connection; a client that leaves ends it too.
     pub(crate) async fn guarded<T: Send + 'static>(
         &mut self,
-        is_brief: bool,
+        place: Place,
         work: impl for<'a> FnOnce(&'a mut Session) -> BoxFuture<'a, Result<T, SqlError>> + Send + 'static,
     ) -> Result<Result<T, SqlError>, WireError> {
-        let result = if is_brief {
+        let result = if matches!(place, Place::Here) {
             let work = AssertUnwindSafe(work(&mut self.session)).catch_unwind();
             while_wanted(work, &self.wire, &self.door, &mut self.is_to_end).await?
         } else {
             let mut session = self.session.take();
-            let work = threads::apart("statement", async move {
+            let work = place.run(async move {
                 let result = AssertUnwindSafe(work(&mut session)).catch_unwind().await;
                 (session, result)
             });

@@ -9,6 +9,7 @@ use quire_sql::{CopyIn, CopyOut, SqlError};
 
 use crate::connection::{Connection, Done, count};
 use crate::frame::Incoming;
+use crate::place::Place;
 use crate::startup::shutting_down;
 use crate::wire::WireError;
 
@@ -48,7 +49,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
             In::CopyData(CopyData { data, .. }) => {
                 let data = with_what_is_here(connection, data, &mut behind).await?;
                 // The session's work owns what it works on for as long as it runs.
-                let pushed = connection.guarded(false, |session| {
+                let pushed = connection.guarded(Place::Apart, |session| {
                     async move {
                         for data in data {
                             cancellable(&cancel, copy.push(session, data)).await?;
@@ -63,7 +64,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                 }
             }
             In::CopyDone(_) => {
-                let finished = connection.guarded(false, |session| async move { copy.finish(session).await }.boxed());
+                let finished = connection.guarded(Place::Apart, |session| async move { copy.finish(session).await }.boxed());
                 return Ok(finished.await?.map(|tag| {
                     let rows = tag.rsplit(' ').next().and_then(|n| n.parse().ok()).unwrap_or(0);
                     Done { tag: Some(tag), rows }

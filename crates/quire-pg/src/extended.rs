@@ -17,6 +17,7 @@ use quire_types::SqlType;
 
 use crate::connection::{Connection, Done, Sent, tag_of};
 use crate::fields::CHANGED_RESULT;
+use crate::place::Place;
 use crate::results::Results;
 use crate::rows::{Formats, row_description};
 use crate::types::{description, parameter_type};
@@ -103,7 +104,8 @@ impl Connection {
                 let began = clock::now();
                 let given: Vec<_> = parse.type_oids.iter().map(|oid| parameter_type(*oid)).collect();
                 let kept_as = name.clone();
-                match self.guarded(false, |session| async move { session.prepare(&kept_as, statement, &given).await }.boxed()).await? {
+                let place = self.session.prepares_briefly(&statement).map_or(Place::Apart, Place::HereUntil);
+                match self.guarded(place, |session| async move { session.prepare(&kept_as, statement, &given).await }.boxed()).await? {
                     Ok(prepared) => Some(prepared),
                     Err(error) => {
                         self.log(|| summary, began, 0, Err(&error));
@@ -325,8 +327,8 @@ impl Connection {
             return Ok(Ok(Some(Done { tag: None, rows: 0 })));
         };
         let parameters = std::mem::take(&mut portal.parameters);
-        let is_brief = self.session.runs_briefly(&prepared, &parameters);
-        let ran = self.guarded(is_brief, |session| async move { session.execute(&prepared, parameters).await }.boxed()).await?;
+        let place = Place::of(self.session.runs_briefly(&prepared, &parameters));
+        let ran = self.guarded(place, |session| async move { session.execute(&prepared, parameters).await }.boxed()).await?;
         portal.progress = Progress::Done;
         match ran {
             Err(error) => Ok(Err(error)),

@@ -33,6 +33,8 @@ mod connection;
 
 mod session_slot;
 
+mod place;
+
 mod extended;
 
 mod copy;

@@ -38,6 +38,7 @@ pub use planner::engine::Engine;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::prepared::Prepared;
+pub use session::short_analysis::TakesLong;
 pub use session::transaction_block::{Shared, TransactionStatus};
 pub use syntax::depth_limit::STACK_BYTES;
 pub use syntax::parse::Parsed;

@@ -72,11 +72,12 @@ impl Session {
     }
 
     /// What a statement takes and gives. Its names are resolved; `given` are the types that the client fixed.
-    async fn description(&self, statement: &Statement, given: &[Option<WireType>]) -> Result<Arc<Description>, SqlError> {
+    async fn description(&mut self, statement: &Statement, given: &[Option<WireType>]) -> Result<Arc<Description>, SqlError> {
         let asked = self.statement.to_describe(statement, given);
         if let Some(known) = asked.as_ref().and_then(|asked| self.statement.described(asked)) {
             return Ok(known);
         }
+        self.go_where_statements_run().await;
         let (parameters, refused) = Box::pin(parameter_types::parameter_types(self, statement, given)).await?;
         let columns = Box::pin(self.result_columns(statement, &parameters)).await;
         // That parameters are texts then is not the user's fault, but the constant is.

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_kit::threads;
+use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
@@ -61,6 +62,8 @@ pub struct Session {
     /// Its temporary tables, as of the last commit.
     pub(crate) temp: TempObjects,
     pub(crate) procedural: Procedural,
+    /// Of a statement that has begun where clients are served.
+    pub(super) takes_long: Option<oneshot::Sender<()>>,
 }
 
 /// What other crates call gives boxed futures: whoever waits for one that is not compiles it, and with it all that it calls, once more.
@@ -104,6 +107,7 @@ impl Session {
             listed,
             temp: TempObjects::default(),
             procedural: Procedural::default(),
+            takes_long: None,
         };
         session.apply_settings();
         session.run_functions_apart();

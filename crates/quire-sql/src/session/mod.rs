@@ -29,6 +29,7 @@ pub(crate) mod repeated_statements;
 pub(crate) mod savepoints;
 pub(crate) mod schema_elements;
 pub(crate) mod set;
+pub(crate) mod short_analysis;
 pub(crate) mod short_statements;
 pub(crate) mod show;
 pub(crate) mod transaction_block;
