@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, Int64Array};
+use arrow::compute::{concat_batches, take_arrays};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DFSchema, TableReference};
@@ -50,7 +51,7 @@ impl StatementContext {
         };
         let keys = key.of_new(rows)?;
         let all: Vec<usize> = (0..table.columns.len()).collect();
-        let mut met = vec![];
+        let (mut positions, mut ids, mut met) = (vec![], vec![], vec![]);
         for position in 0..rows.num_rows() {
             let wanted = keys.slice(position, 1);
             if wanted.columns().iter().any(|column| column.is_null(0)) {
@@ -58,33 +59,40 @@ impl StatementContext {
             }
             let wanted = RowsByKey { key: key.clone(), unique: true, wanted, rest: None };
             for found in self.find_rows(table, &wanted, &all).await? {
-                met.push(beside(found, &rows.slice(position, 1), position, columns.as_arrow(), &more)?);
+                positions.extend(found.ids.iter().map(|_| position as i64));
+                ids.extend(found.ids);
+                met.push(found.rows);
             }
         }
-        Ok(Some(met))
+        if met.is_empty() {
+            return Ok(Some(vec![]));
+        }
+        let found = Found { ids, rows: concat_batches(&own, &met).map_err(arrow_error)? };
+        Ok(Some(vec![beside(found, rows, positions.into(), columns.as_arrow(), &more)?]))
     }
 }
 
-/// One row that was found, with the number of the new row that met it and what is computed of both.
+/// The rows that were found, each with the number of the new row that met it and what is computed of both.
 fn beside(
     found: Found,
     new: &RecordBatch,
-    position: usize,
+    positions: Int64Array,
     columns: &Schema,
     more: &[Arc<dyn PhysicalExpr>],
 ) -> Result<RecordBatch, SqlError> {
-    let both: Vec<ArrayRef> = found.rows.columns().iter().chain(new.columns()).cloned().collect();
+    let new = take_arrays(new.columns(), &positions, None).map_err(arrow_error)?;
+    let both: Vec<ArrayRef> = found.rows.columns().iter().cloned().chain(new).collect();
     let both = RecordBatch::try_new(Arc::new(columns.clone()), both).map_err(arrow_error)?;
     let own = found.rows.num_columns();
     let mut fields = vec![Field::new("quire:position", DataType::Int64, false), row_id_field()];
     fields.extend(columns.fields()[..own].iter().map(|field| field.as_ref().clone()));
     let ids = found.ids.iter().map(|id| *id as i64);
-    let mut values: Vec<ArrayRef> = vec![Arc::new(Int64Array::from(vec![position as i64])), Arc::new(Int64Array::from_iter_values(ids))];
+    let mut values: Vec<ArrayRef> = vec![Arc::new(positions), Arc::new(Int64Array::from_iter_values(ids))];
     values.extend(found.rows.columns().iter().cloned());
     for (i, expr) in more.iter().enumerate() {
         let field = expr.return_field(columns).map_err(datafusion_error)?;
         fields.push(field.as_ref().clone().with_name(format!("quire:more:{i}")).with_nullable(true));
-        values.push(expr.evaluate(&both).and_then(|value| value.into_array(1)).map_err(datafusion_error)?);
+        values.push(expr.evaluate(&both).and_then(|value| value.into_array(both.num_rows())).map_err(datafusion_error)?);
     }
     RecordBatch::try_new(Arc::new(Schema::new(fields)), values).map_err(arrow_error)
 }

@@ -194,6 +194,9 @@ fn converter(keys: &RecordBatch) -> Result<RowConverter, SqlError> {
 
 /// Each key once.
 pub(crate) fn distinct(keys: &RecordBatch) -> Result<RecordBatch, SqlError> {
+    if keys.num_rows() < 2 {
+        return Ok(keys.clone());
+    }
     let rows = converter(keys)?.convert_columns(keys.columns()).map_err(arrow_error)?;
     let mut seen = HashSet::with_capacity(rows.num_rows());
     let first: BooleanArray = rows.iter().map(|row| Some(seen.insert(row))).collect();

@@ -8,8 +8,9 @@ use datafusion::logical_expr::Expr as LogicalExpr;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
-use datafusion::sql::sqlparser::ast::{Expr, ExprWithAlias};
+use datafusion::sql::sqlparser::ast::{Expr, ExprWithAlias, Value, ValueWithSpan};
 use quire_optimizer::{simplified, value_in_turn};
 use quire_types::TableDef;
 use quire_walk::Walk;
@@ -51,6 +52,9 @@ pub(crate) fn check(state: &SessionState, sql: &str, schema: &DFSchema) -> Resul
 
 /// An expression over some columns, ready to evaluate.
 pub(crate) fn physical(state: &SessionState, mut expr: Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
+    if let Expr::Value(ValueWithSpan { value: Value::Boolean(value), .. }) = expr {
+        return Ok(lit(value));
+    }
     rewrite(&mut expr, true)?;
     let logical = resolved(state, expr, schema)?;
     // now() and its like exist only until they are replaced by their value.

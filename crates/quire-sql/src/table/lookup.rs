@@ -313,5 +313,5 @@ pub(crate) fn equal_rows(rows: &RecordBatch, wanted: &RecordBatch) -> Result<Vec
             None => same,
         });
     }
-    Ok(equal.map(|e| (0..e.len()).filter(|&i| e.is_valid(i) && e.value(i)).collect()).unwrap_or_default())
+    Ok(equal.map(|equal| equal.values().set_indices().filter(|&row| equal.is_valid(row)).collect()).unwrap_or_default())
 }
