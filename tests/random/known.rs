@@ -111,7 +111,6 @@ const OF_TYPES: Defects = &[
 /// Those of `awkward_values`.
 const OF_AWKWARD: Defects = &[
     ("no percentile of arrays", ARRAYS, &["percentile_disc("]),
-    ("the greatest of rows is a text", &["pair"], &["greatest("]),
     ("ANY and ALL take no query that computes arrays", ARRAYS, &["ANY (SELECT v::", "ALL (SELECT v::"]),
 ];
 

@@ -127,9 +127,11 @@ impl ScalarUDFImpl for Choosing {
         if let Some(ty @ (DataType::FixedSizeBinary(_) | DataType::Struct(_))) = only_beside_literals(&types_of(args.arg_fields)) {
             return Ok(Arc::new(Field::new(self.name(), ty, true)));
         }
-        let document = document_among(args.arg_fields.iter().map(|field| field.as_ref()));
+        let row = args.arg_fields.iter().filter_map(|field| SqlType::of_field(field)).find(|ty| matches!(ty, SqlType::Composite(_)));
+        let row = row.filter(|_| matches!(self.name(), "greatest" | "least"));
+        let noted = document_among(args.arg_fields.iter().map(|field| field.as_ref())).or(row);
         let field = self.inner.return_field_from_args(args)?;
-        Ok(document.map_or(field.clone(), |ty| ty.field(field.name(), field.is_nullable()).into()))
+        Ok(noted.map_or(field.clone(), |ty| ty.field(field.name(), field.is_nullable()).into()))
     }
 
     /// Literals that are typed by then are nothing to it.

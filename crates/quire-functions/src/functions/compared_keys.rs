@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, StringViewArray};
+use arrow::array::{ArrayRef, AsArray, ListArray, StringViewArray};
 use arrow::datatypes::{DataType, Field, IntervalMonthDayNanoType};
 use datafusion::common::Result;
 use datafusion::logical_expr::Expr;
@@ -16,8 +16,8 @@ use super::jsonb::{jsonb_key, jsonb_keys};
 use super::records::{compared_by, row_key};
 use super::text_search::{tsquery_key, tsquery_keys, tsvector_key, tsvector_keys};
 use crate::json::with_fewest_digits;
-use crate::values::Home;
 use crate::values::interval::justified;
+use crate::values::{Arrays, Home};
 
 /// The keys of an expression's values, which are rows, arrays, or of a type that [has keys](SqlType::has_keys).
 pub fn compared_key(expr: Expr, ty: SqlType) -> Expr {
@@ -42,10 +42,13 @@ pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
     }
 }
 
-/// Those of a column. Keys of intervals tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
+/// Those of a column. Keys of intervals and arrays tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     if ty == SqlType::Interval {
         return Arc::new(column.as_primitive::<IntervalMonthDayNanoType>().unary::<_, IntervalMonthDayNanoType>(justified));
+    }
+    if ty.element().is_some() {
+        return one_spelling(column, ty);
     }
     let column = column.as_string_view();
     match ty {
@@ -62,7 +65,7 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
 pub fn key_type(ty: SqlType) -> DataType {
     match ty {
         SqlType::Citext | SqlType::Composite(_) => DataType::Utf8View,
-        SqlType::Interval => ty.arrow(),
+        SqlType::Interval | SqlType::Array(_) => ty.arrow(),
         _ => DataType::BinaryView,
     }
 }
@@ -72,6 +75,11 @@ pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
         SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
         SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
+        _ if let Some(item @ (SqlType::Citext | SqlType::Interval | SqlType::Jsonb)) = ty.element() => {
+            let arrays = Arrays::of(column.as_list());
+            let (field, offsets, items, nulls) = arrays.lists.clone().into_parts();
+            Arc::new(arrays.with_lists(ListArray::new(field, offsets, one_spelling(&items, item), nulls)).kept())
+        }
         _ => canonical_array(column),
     }
 }

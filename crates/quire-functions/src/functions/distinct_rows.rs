@@ -13,13 +13,14 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
 
 use super::compared_keys::equal_by;
+use super::interval_sums::lengths_of_addends;
 
 /// What a row takes in the set beside its bytes.
 const ROW_BYTES: usize = 80;
 
 /// The accumulator of a call, which may say DISTINCT, given that of all rows.
 pub(super) fn accumulator(args: &AccumulatorArgs, of_all: Box<dyn Accumulator>) -> Result<Box<dyn Accumulator>> {
-    if args.is_distinct { DistinctRows::before(of_all, args.expr_fields, SortOptions::default()) } else { Ok(of_all) }
+    if args.is_distinct { DistinctRows::before(of_all, args.expr_fields, SortOptions::default(), equal_by) } else { Ok(of_all) }
 }
 
 /// Its partial results, if the call says DISTINCT.
@@ -33,7 +34,18 @@ fn rows_field(function: &str) -> FieldRef {
 
 /// What a function is with DISTINCT and an order by its arguments, where its own would tell them apart by their bytes. Called without the two.
 pub fn of_distinct(function: Arc<AggregateUDF>, order: SortOptions) -> Arc<AggregateUDF> {
-    Arc::new(AggregateUDF::from(OfDistinct { name: format!("quire_distinct_{}", function.name()), function, order }))
+    Arc::new(AggregateUDF::from(OfDistinct {
+        name: format!("quire_distinct_{}", function.name()),
+        function,
+        order,
+        takes_intervals: false,
+    }))
+}
+
+/// Likewise a function of [what is added up](super::INTERVAL_ADDEND) for intervals: those that are as long are one.
+pub fn of_distinct_intervals(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
+    let name = format!("quire_distinct_interval_{}", function.name());
+    Arc::new(AggregateUDF::from(OfDistinct { name, function, order: SortOptions::default(), takes_intervals: true }))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -41,6 +53,7 @@ struct OfDistinct {
     name: String,
     function: Arc<AggregateUDF>,
     order: SortOptions,
+    takes_intervals: bool,
 }
 
 impl AggregateUDFImpl for OfDistinct {
@@ -70,14 +83,19 @@ impl AggregateUDFImpl for OfDistinct {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let fields = args.expr_fields;
-        DistinctRows::before(self.function.accumulator(args)?, fields, self.order)
+        let key: Key = if self.takes_intervals { |_, addends| Ok(lengths_of_addends(addends)) } else { equal_by };
+        DistinctRows::before(self.function.accumulator(args)?, fields, self.order, key)
     }
 }
+
+/// What tells whether two values of an argument are equal.
+type Key = fn(&Field, &ArrayRef) -> Result<ArrayRef>;
 
 #[derive(Debug)]
 struct DistinctRows {
     of_all: Box<dyn Accumulator>,
     fields: Vec<FieldRef>,
+    key: Key,
     keys: RowConverter,
     values: RowConverter,
     /// By their keys.
@@ -88,15 +106,15 @@ struct DistinctRows {
 }
 
 impl DistinctRows {
-    fn before(of_all: Box<dyn Accumulator>, fields: &[FieldRef], order: SortOptions) -> Result<Box<dyn Accumulator>> {
-        let key = |field: &FieldRef| {
-            Ok(SortField::new_with_options(equal_by(field, &new_empty_array(field.data_type()))?.data_type().clone(), order))
-        };
-        let keys = RowConverter::new(fields.iter().map(key).collect::<Result<_>>()?)?;
+    fn before(of_all: Box<dyn Accumulator>, fields: &[FieldRef], order: SortOptions, key: Key) -> Result<Box<dyn Accumulator>> {
+        let sorted =
+            |field: &FieldRef| Ok(SortField::new_with_options(key(field, &new_empty_array(field.data_type()))?.data_type().clone(), order));
+        let keys = RowConverter::new(fields.iter().map(sorted).collect::<Result<_>>()?)?;
         let values = RowConverter::new(fields.iter().map(|field| SortField::new(field.data_type().clone())).collect())?;
         Ok(Box::new(DistinctRows {
             of_all,
             fields: fields.to_vec(),
+            key,
             keys,
             values,
             rows: BTreeMap::new(),
@@ -113,7 +131,7 @@ impl DistinctRows {
 
 impl Accumulator for DistinctRows {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let keys = self.fields.iter().zip(values).map(|(field, column)| equal_by(field, column)).collect::<Result<Vec<_>>>()?;
+        let keys = self.fields.iter().zip(values).map(|(field, column)| (self.key)(field, column)).collect::<Result<Vec<_>>>()?;
         for (key, row) in self.keys.convert_columns(&keys)?.iter().zip(&self.values.convert_columns(values)?) {
             let (key, row) = (key.data(), row.data());
             if !self.rows.contains_key(key) && !self.given.contains(key) {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
-use arrow::datatypes::{DataType, Decimal256Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, i256};
+use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, i256};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
@@ -28,6 +28,7 @@ const WIDE: DataType = DataType::Decimal256(76, 0);
 /// Bits of the lowest part, and of the next. Months have the rest.
 const MICROS_BITS: u8 = 96;
 const DAYS_BITS: u8 = 72;
+const MICROS_A_DAY: i128 = 86_400_000_000;
 
 pub(super) fn udfs() -> [ScalarUDF; 3] {
     [
@@ -57,6 +58,15 @@ fn parts(sum: i256) -> [i128; 3] {
     let (above, micros) = split(sum, MICROS_BITS);
     let (months, days) = split(above, DAYS_BITS);
     [months.as_i128(), days, micros]
+}
+
+/// In microseconds.
+pub(super) fn lengths_of_addends(addends: &ArrayRef) -> ArrayRef {
+    let length = |addend| {
+        let [months, days, micros] = parts(addend);
+        (30 * months + days) * MICROS_A_DAY + micros
+    };
+    Arc::new(addends.as_primitive::<Decimal256Type>().unary::<_, Decimal128Type>(length))
 }
 
 fn sums(call: &Call) -> Result<ArrayRef> {

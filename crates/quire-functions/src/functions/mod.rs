@@ -161,7 +161,7 @@ mod ordered_set_aggregates;
 mod variadic;
 pub use variadic::VARIADIC;
 mod distinct_rows;
-pub use distinct_rows::of_distinct;
+pub use distinct_rows::{of_distinct, of_distinct_intervals};
 mod regression;
 mod variance;
 pub use regression::is_regression;

@@ -246,8 +246,11 @@ fn with_typed_literals(items: Vec<Expr>, types: &[DataType]) -> Vec<Expr> {
 }
 
 fn aggregate(raw: &RawAggregateExpr, function: Arc<datafusion::logical_expr::AggregateUDF>, args: Vec<Expr>) -> Expr {
-    let treatment = raw.null_treatment;
-    Expr::AggregateFunction(AggregateFunction::new_udf(function, args, raw.distinct, raw.filter.clone(), raw.order_by.clone(), treatment))
+    let (function, distinct, order) = match args.as_slice() {
+        [spans] if raw.distinct && is_interval_addend(spans) => (functions::of_distinct_intervals(function), false, vec![]),
+        _ => (function, raw.distinct, raw.order_by.clone()),
+    };
+    Expr::AggregateFunction(AggregateFunction::new_udf(function, args, distinct, raw.filter.clone(), order, raw.null_treatment))
 }
 
 fn as_float(value: Expr) -> Expr {

@@ -44,6 +44,13 @@ pub(crate) struct UniqueKey {
 /// Above what forms count.
 const OF_COLUMNS: u64 = 1 << 63;
 
+/// Whether values of a type, or the items of such an array, are compared by keys of their own.
+fn has_keys(ty: SqlType) -> bool {
+    ty.has_keys()
+        || matches!(ty, SqlType::Composite(_) | SqlType::Interval)
+        || matches!(ty.element(), Some(SqlType::Citext | SqlType::Interval | SqlType::Jsonb))
+}
+
 impl UniqueKey {
     /// The unique keys of a table that are columns: all that constraints make.
     pub(crate) fn of(table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
@@ -53,8 +60,7 @@ impl UniqueKey {
     /// The key that some columns make.
     pub(crate) fn over(table: &TableDef, ordinal: u32, name: &str, columns: &[ColumnId]) -> Result<UniqueKey, SqlError> {
         let positions = columns.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
-        let has_keys = |ty: &SqlType| ty.has_keys() || matches!(ty, SqlType::Composite(_) | SqlType::Interval);
-        let keyed: Vec<Option<SqlType>> = positions.iter().map(|&p| Some(table.columns[p].ty).filter(has_keys)).collect();
+        let keyed: Vec<Option<SqlType>> = positions.iter().map(|&p| Some(table.columns[p].ty).filter(|ty| has_keys(*ty))).collect();
         let kept = |(&p, keyed): (&usize, &Option<SqlType>)| keyed.map_or_else(|| table.columns[p].ty.arrow(), key_type);
         let fields = positions.iter().zip(&keyed).map(kept).map(SortField::new).collect();
         let converter = RowConverter::new(fields).map_err(arrow_error)?;
@@ -165,6 +171,9 @@ impl UniqueKey {
 
     /// The position of a row whose key an earlier row has; `sorted`: equal keys are neighbours.
     pub(crate) fn duplicate_within(&self, keys: &RecordBatch, sorted: bool) -> Result<Option<usize>, SqlError> {
+        if keys.num_rows() < 2 {
+            return Ok(None);
+        }
         if sorted && !self.is_keyed() && !keys.columns().iter().any(|column| column.data_type().is_nested()) {
             return adjacent_duplicate(keys);
         }
@@ -190,10 +199,11 @@ impl UniqueKey {
     /// The position of a new key that is among `existing` (rows of the table).
     pub(crate) fn duplicate_among(&self, keys: &RecordBatch, existing: &RecordBatch) -> Result<Option<usize>, SqlError> {
         // The new ones are mostly few, and a transaction's many.
-        let (new, existing) = (self.rows(keys)?, self.rows(&self.columns(existing)?)?);
-        if new.num_rows() == 1 {
-            return Ok(existing.iter().any(|row| row == new.row(0)).then_some(0));
+        let existing = self.columns(existing)?;
+        if keys.num_rows() == 1 {
+            return Ok(self.equal_rows(&existing, keys)?.first().map(|_| 0));
         }
+        let (new, existing) = (self.rows(keys)?, self.rows(&existing)?);
         let set: HashSet<_> = existing.iter().collect();
         Ok(new.iter().position(|row| set.contains(&row)))
     }
@@ -373,7 +383,14 @@ impl UniqueKey {
         };
         let KeyRows { table, committed, own, lsn } = rows;
         for batch in &own.batches {
-            mark(self.project(batch)?.columns(), None)?;
+            let own = self.project(batch)?;
+            if keys.num_rows() != 1 {
+                mark(own.columns(), None)?;
+                continue;
+            }
+            for _ in self.equal_rows(&own, keys)? {
+                mark(keys.columns(), None)?;
+            }
         }
         let mut deleted = committed.deleted.clone();
         deleted.extend(own.deleted.iter().map(RowId));
