@@ -68,7 +68,8 @@ impl Engine {
             let cache = threads::apart("open the page cache", async move { PageCache::open(cache, pages).await }).await;
             let cache = cache.map_err(|e| SqlError::new("58030", format!("cannot open the page cache: {e}")))?;
             let source = Arc::new(PageColumns::new(cache.clone(), client.clone()));
-            let budget = Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, cache);
+            let budget =
+                Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache);
             let consumers_shown = std::num::NonZeroUsize::new(5).expect("five is not zero");
             let pool = TrackConsumersPool::new(budget, consumers_shown);
             let runtime = RuntimeEnvBuilder::new()

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
-use datafusion::common::Result;
+use datafusion::common::{Result, resources_err};
 use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::repartition::RepartitionExec;
 use parking_lot::Mutex;
 use quire_cache::PageCache;
 
@@ -11,12 +13,17 @@ use quire_cache::PageCache;
 const PAGES_MIN: usize = 16;
 /// Pages give and get room in steps of this share of the limit.
 const STEP: usize = 64;
+/// Once half of the limit is taken, the rows that wait in an exchange have this share of it, and go to files beyond it. They would take all
+/// that is left, and nothing makes them give it to an operator that cannot spill.
+const EXCHANGED_MAX: usize = 8;
 
 /// A pool that takes from the page cache what queries reserve, and gives it back.
 pub(crate) struct Budget {
     queries: FairSpillPool,
     cache: PageCache,
     limit: usize,
+    /// What may wait for one partition of an exchange then.
+    exchanged_max: usize,
     /// The most that pages may have.
     pages_max: usize,
     /// What they may have now.
@@ -25,10 +32,11 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// `limit` bytes for both; `pages_max` of them, when queries leave so much, for decoded pages in `cache`.
-    pub(crate) fn new(limit: usize, pages_max: usize, cache: PageCache) -> Budget {
+    pub(crate) fn new(limit: usize, pages_max: usize, partitions: usize, cache: PageCache) -> Budget {
         let pages_max = pages_max.min(limit);
         let queries = FairSpillPool::new(limit - pages_max.min(limit / PAGES_MIN));
-        let budget = Budget { queries, cache, limit, pages_max, pages: Mutex::new(0) };
+        let exchanged_max = limit / EXCHANGED_MAX / partitions.max(1);
+        let budget = Budget { queries, cache, limit, exchanged_max, pages_max, pages: Mutex::new(0) };
         budget.fit();
         budget
     }
@@ -83,6 +91,14 @@ impl MemoryPool for Budget {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
+        let consumer = reservation.consumer();
+        if reservation.size() + additional > self.exchanged_max
+            && consumer.can_spill()
+            && consumer.name().starts_with(RepartitionExec::static_name())
+            && self.reserved() + additional > self.limit / 2
+        {
+            return resources_err!("no room for more rows in {}", consumer.name());
+        }
         self.queries.try_grow(reservation, additional)?;
         self.fit();
         Ok(())

@@ -57,7 +57,7 @@ struct Shared {
 async fn shared(pages_max: usize) -> Shared {
     let options = CacheOptions { dir: None, memory_bytes: pages_max as u64, disk_bytes: 0, name: "test" };
     let cache = PageCache::open(options, Arc::new(Source)).await.unwrap();
-    let budget = Arc::new(Budget::new(LIMIT, pages_max, cache.clone()));
+    let budget = Arc::new(Budget::new(LIMIT, pages_max, 2, cache.clone()));
     Shared { pool: budget.clone(), budget, cache }
 }
 
@@ -148,4 +148,19 @@ async fn a_query_that_ends_gives_its_memory_back() {
     }
     read(&shared.cache, 40 * MIB / PAGE).await;
     assert!(shared.cache.memory_bytes() as usize > 30 * MIB, "pages do not come back");
+}
+
+#[tokio::test]
+async fn rows_in_an_exchange_leave_room_for_what_cannot_spill() {
+    let Shared { pool, .. } = shared(LIMIT).await;
+    let filled = |name: &str| {
+        let rows = MemoryConsumer::new(name).with_can_spill(true).register(&pool);
+        while rows.try_grow(MIB).is_ok() {}
+        rows.size()
+    };
+    assert_eq!(filled("RepartitionExec[0]"), LIMIT / 2);
+    let merge = MemoryConsumer::new("SortPreservingMergeExec[0]").register(&pool);
+    merge.try_grow(LIMIT / 2).unwrap();
+    assert_eq!(filled("RepartitionExec[0]"), LIMIT / 16);
+    assert!(filled("ExternalSorter[0]") > LIMIT / 4);
 }
