@@ -1,6 +1,6 @@
 //! Hides what DataFusion takes for known of the order of an operator's rows, and is not so.
 //!
-//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Nine times they are wrong:
+//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Ten times they are wrong:
 //!
 //! - A column that is constant in an input of an outer join counts as constant in what the join gives, where it may also be NULL.
 //! - Of a window whose frame has a moving start (`count(*) OVER (ROWS 2 PRECEDING)`), rows count as sorted by the aggregate.
@@ -18,6 +18,8 @@
 //!   whose partitions go by that then fails as it starts.
 //! - What is grouped by is a key of the groups, by the places of its columns. Behind a projection or another grouping, whatever has come to those
 //!   places counts as the key (`SELECT rank() OVER (…), g … GROUP BY g`), and rows that are sorted by it as sorted by anything after it.
+//! - Rows that are sorted by a key count as sorted by the key and other columns when sorts are placed, but not to a window whose partitions go by
+//!   these: it fails as it starts.
 //!
 //! Such an input of a join, union, grouping, projection or window, such a window, such sets and such a filter get an operator above them of which less is known. It stays in the
 //! plan, since other operators decide by what they know of their input whenever they are made anew.
@@ -167,7 +169,7 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>>
         return vec![moved_keys(projection.input(), projection.expr().iter().map(|column| &column.expr), orders)];
     } else if let Some((functions, input)) = window_of(node) {
         let has_partitions = functions.iter().any(|function| !function.partition_by().is_empty());
-        return vec![(has_partitions && is_limited(input)).then_some(Hidden::All)];
+        return vec![has_partitions.then(|| if is_limited(input) { Hidden::All } else { Hidden::Keys })];
     } else {
         return vec![];
     };
