@@ -7,26 +7,47 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchemaRef, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder};
 use quire_functions::functions::{as_document, first_row, only_value};
-use quire_optimizer::contains_expression;
+use quire_optimizer::{contains_expression, contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::column_origins::table_column;
 use crate::planner::node_expressions::rewritten;
+use crate::planner::outer_references::outer_references;
 
 /// What the value is called within the subquery: by its own name it might be taken for the column that a condition pulls out of it.
 const ONLY: &str = "quire:only";
 
 /// The plan with such subqueries cut to their only row.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    cut(plan, |_| true).and_then(cut_where_chosen)
+    cut(plan, |_| true).and_then(cut_where_chosen).and_then(by_themselves_in_joins)
+}
+
+/// One with a LATERAL in it counts as correlated, though it may read nothing around it, and is refused in the condition of an outer join.
+fn by_themselves_in_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let seems_correlated = |expr: &Expr| matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty());
+    let has_one = |node: &LogicalPlan| {
+        Ok(matches!(node, LogicalPlan::Join(join) if join.join_type.is_outer()) && has_expression(node, seems_correlated)?)
+    };
+    if !contains_node(&plan, has_one)? {
+        return Ok(plan);
+    }
+    let by_itself = |expr: Expr, _: &[DFSchemaRef]| match expr {
+        Expr::ScalarSubquery(subquery) if outer_references(&subquery.subquery)?.is_empty() => {
+            Ok(Transformed::yes(Expr::ScalarSubquery(Subquery { outer_ref_columns: vec![], ..subquery })))
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    let changed =
+        plan.transform_up_throughout(|node| if has_one(&node)? { rewritten(node, by_itself) } else { Ok(Transformed::no(node)) })?;
+    Ok(changed.data)
 }
 
 /// Likewise, of those that read no row around them.
