@@ -38,7 +38,14 @@ pub(crate) const ANY: Forms = &[
     "CASE {other} WHEN {other} THEN {any} ELSE {any} END",
     "greatest({any}, {any})",
     "least({any}, {any}, {any})",
+    "same({any})",
 ];
+
+/// Defines `same` for each type: volatile, as users' functions are unless they say otherwise, and with results that can be compared.
+pub(crate) fn functions() -> String {
+    let of = |ty: Type| format!("CREATE FUNCTION same(x {0}) RETURNS {0} LANGUAGE plpgsql AS 'BEGIN RETURN x; END';", ty.name());
+    Type::ALL.map(of).concat()
+}
 
 /// Conditions of joins by which rows are looked for in an order: of a column of one side, and two of the other.
 pub(crate) const SEARCHING: Forms = &[

@@ -63,6 +63,8 @@ const GAPS: &[(&str, &[&str])] = &[
     ("what extract gives of an infinite moment is no operand", &["not supported: 0A000 a computation with an infinite part"]),
     ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
     ("a subquery that reads the row around it and calls random() runs by itself for each row", &["no answer in time", "random()"]),
+    ("likewise with another volatile function", &["no answer in time", "gen_random_uuid()"]),
+    ("or with a user's, which is also called for rows that nobody needs", &["no answer in time", "same("]),
     ("so does a LATERAL that no join does and that selects the columns around it", &["no answer in time", "LATERAL"]),
     ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),
 ];
@@ -105,7 +107,6 @@ const OF_TYPES: Defects = &[
     ("no LIKE for bytes", &["bytea"], &["LIKE"]),
     ("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("]),
     ("an array that is a parameter is of its own kind in VALUES", &["uuid[]", "mood[]"], &["(VALUES ({A}), "]),
-    ("coalesce of a literal and a row is a text", &["pair"], &["coalesce({a}, v)"]),
 ];
 
 /// Those of `awkward_values`.

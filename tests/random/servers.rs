@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use quire_tests::Quire;
 use quire_tests::pg::{Answer, PgError, Protocol, Report, Session};
 
+use crate::forms;
 use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::tables::Table;
@@ -60,7 +61,11 @@ impl Servers {
         let ours = our_session(&quire).await?;
         let theirs = their_session(&postgres, "").await?;
         let otherwise = their_session(&postgres, OTHERWISE).await?;
-        Ok(Servers { quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], cut: CUTS[0], changed: false, late: 0 })
+        let mut servers =
+            Servers { quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], cut: CUTS[0], changed: false, late: 0 };
+        let functions = forms::functions();
+        servers.everywhere(&functions, &functions).await?;
+        Ok(servers)
     }
 
     /// Makes these tables the only ones.

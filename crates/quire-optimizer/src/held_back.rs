@@ -52,10 +52,11 @@ pub fn may_fail(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(fails(expr))).unwrap_or(true)
 }
 
-/// Whether a CASE has something that may fail behind its first condition.
+/// Whether a CASE has something that may fail behind its first condition, or a condition that may not be asked twice.
 fn is_choice(expr: &Expr) -> bool {
     let Expr::Case(Case { expr: None, when_then_expr, else_expr }) = expr else { return false };
-    when_then_expr.iter().flat_map(|(when, then)| [when, then]).skip(1).chain(else_expr).any(|part| may_fail(part))
+    when_then_expr.iter().any(|(when, _)| varies(when))
+        || when_then_expr.iter().flat_map(|(when, then)| [when, then]).skip(1).chain(else_expr).any(|part| may_fail(part))
 }
 
 /// An expression in which such a CASE of truths is `CASE true WHEN …`, which the simplifier leaves as it is.

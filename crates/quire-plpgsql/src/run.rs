@@ -153,7 +153,7 @@ impl<'f> Frame<'f, '_> {
 
     fn tell(&mut self, trigger: TriggerCall) {
         if trigger.new.is_none() || trigger.old.is_none() {
-            self.no_row = Some(store::unset(&Type::Row(trigger.rows.clone())));
+            self.no_row = Some(store::nulls(&trigger.rows));
         }
         for (what, id) in &self.function.special {
             self.values[id.0] = match what {

@@ -15,6 +15,8 @@ pub struct Reference {
     pub field: Option<Arc<str>>,
     /// How many of the names say it; what follows are parts of its value.
     pub names: usize,
+    /// Whether it stands for all its fields, as in `r.*`.
+    pub is_spread: bool,
 }
 
 /// The names in sight at one place. Cheap to clone: an inner one shares the outer.
@@ -89,8 +91,12 @@ impl Scope {
                 continue;
             }
             match (item.means, rest.first()) {
-                (Means::Scalar(variable) | Means::Row(variable), None) => return Some(Reference { variable, field: None, names: 1 }),
-                (Means::Row(variable), Some(field)) => return Some(Reference { variable, field: Some(Arc::from(*field)), names: 2 }),
+                (Means::Scalar(variable) | Means::Row(variable), None) => {
+                    return Some(Reference { variable, field: None, names: 1, is_spread: false });
+                }
+                (Means::Row(variable), Some(field)) => {
+                    return Some(Reference { variable, field: Some(Arc::from(*field)), names: 2, is_spread: false });
+                }
                 _ => {}
             }
         }

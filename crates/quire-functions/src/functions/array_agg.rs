@@ -18,7 +18,12 @@ use crate::SqlError;
 use crate::values::{Arrays, Shape};
 
 pub(super) fn array_agg() -> AggregateUDF {
-    AggregateUDF::from(ArrayAgg { function: array_agg_udaf() })
+    AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), once: false })
+}
+
+/// The same, with one of the rows that are equal in its ORDER BY: DISTINCT of values that compare by keys, or have become something else.
+pub fn array_agg_once() -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), once: true }))
 }
 
 /// The function's accumulator. The planner turns an aggregate round to use the order that rows have; with DISTINCT the values are sorted
@@ -34,11 +39,23 @@ pub(super) fn in_asked_order(function: &AggregateUDF, args: AccumulatorArgs) -> 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ArrayAgg {
     function: Arc<AggregateUDF>,
+    once: bool,
+}
+
+impl ArrayAgg {
+    fn in_order(&self, args: &AccumulatorArgs) -> Result<Option<InOrder>> {
+        match (is_ordered(args), self.once) {
+            (true, true) => InOrder::once(args).map(Some),
+            (true, false) => InOrder::new(args, None).map(Some),
+            (false, true) => Err(sql_error(SqlError::internal("different rows are told by their order"))),
+            (false, false) => Ok(None),
+        }
+    }
 }
 
 impl AggregateUDFImpl for ArrayAgg {
     fn name(&self) -> &str {
-        self.function.name()
+        if self.once { "quire_array_agg_once" } else { self.function.name() }
     }
 
     fn signature(&self) -> &Signature {
@@ -66,8 +83,8 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        if is_ordered(&args) {
-            return Ok(Box::new(Gathering { inner: Box::new(OneGroup::of(InOrder::new(&args, None)?)) }));
+        if let Some(rows) = self.in_order(&args)? {
+            return Ok(Box::new(Gathering { inner: Box::new(OneGroup::of(rows)) }));
         }
         Ok(Box::new(Gathering { inner: in_asked_order(&self.function, args)? }))
     }
@@ -81,7 +98,7 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        let inner = if is_ordered(&args) { Box::new(InOrder::new(&args, None)?) } else { self.function.create_groups_accumulator(args)? };
+        let inner = if let Some(rows) = self.in_order(&args)? { Box::new(rows) } else { self.function.create_groups_accumulator(args)? };
         Ok(Box::new(GatheringGroups { inner }))
     }
 
@@ -96,7 +113,9 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
-            ReversedUDAF::Reversed(function) => ReversedUDAF::Reversed(Arc::new(AggregateUDF::from(ArrayAgg { function }))),
+            ReversedUDAF::Reversed(function) => {
+                ReversedUDAF::Reversed(Arc::new(AggregateUDF::from(ArrayAgg { function, once: self.once })))
+            }
             other => other,
         }
     }

@@ -89,11 +89,11 @@ pub(super) fn udfs() -> [ScalarUDF; 4] {
 pub fn document_among<'f>(fields: impl Iterator<Item = &'f Field>) -> Option<SqlType> {
     let typed: Vec<&Field> = fields.filter(|field| !matches!(field.data_type(), DataType::Utf8 | DataType::Null)).collect();
     let known: Vec<SqlType> = typed.iter().copied().filter_map(SqlType::of_field).collect();
-    let is_ordered_array = |ty: SqlType| {
-        ty.element().is_some_and(|item| item.has_keys() || matches!(item, SqlType::Enum(_) | SqlType::Composite(_)))
+    let has_own_order = |ty: SqlType| {
+        (ty.element().is_some_and(SqlType::has_keys) || matches!(ty.element().unwrap_or(ty), SqlType::Enum(_) | SqlType::Composite(_)))
             && typed.iter().all(|field| *field.data_type() == ty.arrow())
     };
-    let document = known.iter().copied().find(|ty| ty.goes_by_note() || is_ordered_array(*ty))?;
+    let document = known.iter().copied().find(|ty| ty.goes_by_note() || has_own_order(*ty))?;
     (document.element().unwrap_or(document) != SqlType::Citext || known.iter().all(|ty| *ty == document)).then_some(document)
 }
 
@@ -127,9 +127,7 @@ impl ScalarUDFImpl for Choosing {
         if let Some(ty @ (DataType::FixedSizeBinary(_) | DataType::Struct(_))) = only_beside_literals(&types_of(args.arg_fields)) {
             return Ok(Arc::new(Field::new(self.name(), ty, true)));
         }
-        let row = args.arg_fields.iter().filter_map(|field| SqlType::of_field(field)).find(|ty| matches!(ty, SqlType::Composite(_)));
-        let row = row.filter(|_| matches!(self.name(), "greatest" | "least"));
-        let noted = document_among(args.arg_fields.iter().map(|field| field.as_ref())).or(row);
+        let noted = document_among(args.arg_fields.iter().map(|field| field.as_ref()));
         let field = self.inner.return_field_from_args(args)?;
         Ok(noted.map_or(field.clone(), |ty| ty.field(field.name(), field.is_nullable()).into()))
     }
@@ -180,6 +178,12 @@ impl ScalarUDFImpl for Choosing {
             }
             None => args,
         };
+        // The CASE that the planner makes would ask twice. Where nothing has made a column of the first, the rest need not be held back.
+        if self.name() == "coalesce"
+            && matches!(args.split_first(), Some((first, rest)) if first.is_volatile() && rest.iter().all(is_at_hand))
+        {
+            return Ok(ExprSimplifyResult::Original(args));
+        }
         Ok(match (document_among(fields.iter().map(|field| field.as_ref())), self.inner.simplify(args, info)?) {
             // The CASE that the planner makes of it has forgotten what it gives.
             (Some(ty), ExprSimplifyResult::Simplified(expr)) => ExprSimplifyResult::Simplified(as_document(expr, ty)),
@@ -246,6 +250,11 @@ impl Choosing {
         let found = arrays.try_fold(first, |found, next| Ok::<_, DataFusionError>(zip(&is_not_null(&found)?, &found, &next?)?))?;
         Ok(ColumnarValue::Array(found))
     }
+}
+
+/// A column or a constant.
+fn is_at_hand(expr: &Expr) -> bool {
+    matches!(expr, Expr::Column(_) | Expr::Literal(..))
 }
 
 /// Whether values of a type that are equal may differ, or have another order than Arrow has for them.

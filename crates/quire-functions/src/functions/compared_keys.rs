@@ -61,6 +61,16 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     }
 }
 
+/// Whether [`compared_keys`] is for a type.
+pub fn has_equal_keys(ty: SqlType) -> bool {
+    ty.has_keys() || matches!(ty, SqlType::Composite(_) | SqlType::Interval) || respelled_item(ty).is_some()
+}
+
+/// The type of an array's items, if equal ones may be kept as other texts or fields.
+fn respelled_item(ty: SqlType) -> Option<SqlType> {
+    ty.element().filter(|item| matches!(item, SqlType::Citext | SqlType::Interval | SqlType::Jsonb))
+}
+
 /// The Arrow type of a type's keys.
 pub fn key_type(ty: SqlType) -> DataType {
     match ty {
@@ -75,7 +85,7 @@ pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
         SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
         SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
-        _ if let Some(item @ (SqlType::Citext | SqlType::Interval | SqlType::Jsonb)) = ty.element() => {
+        _ if let Some(item) = respelled_item(ty) => {
             let arrays = Arrays::of(column.as_list());
             let (field, offsets, items, nulls) = arrays.lists.clone().into_parts();
             Arc::new(arrays.with_lists(ListArray::new(field, offsets, one_spelling(&items, item), nulls)).kept())

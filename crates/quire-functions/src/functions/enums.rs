@@ -22,6 +22,8 @@ use crate::values::Home;
 
 const PLACE: &str = "quire_enum_place";
 const PLACES: &str = "quire_enum_places";
+/// The functions that [`enum_place`] calls.
+pub const ENUM_PLACES: [&str; 2] = [PLACE, PLACES];
 /// The function's name. It gives an array of its argument's type.
 pub const ENUM_RANGE: &str = "enum_range";
 

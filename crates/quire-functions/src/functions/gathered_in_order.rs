@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryArray, LargeStringBuilder, ListArray};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryArray, LargeStringBuilder, ListArray, new_empty_array};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -15,6 +15,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use quire_kit::cancel;
 
+use super::canonical::as_compared;
 use super::native::sql_error;
 use super::result_limits::requested;
 use crate::SqlError;
@@ -39,6 +40,8 @@ pub(super) struct InOrder {
     /// The keys come behind so many arguments.
     arguments: usize,
     ignores_nulls: bool,
+    /// Whether one is taken of rows with equal keys.
+    once: bool,
     /// What stands between texts that are joined; `None` for a list.
     between: Option<String>,
     /// Each row is its key and its value, both behind their lengths.
@@ -48,10 +51,20 @@ pub(super) struct InOrder {
 
 impl InOrder {
     pub(super) fn new(args: &AccumulatorArgs, between: Option<String>) -> Result<InOrder> {
+        InOrder::of(args, between, false)
+    }
+
+    /// Lists with one row for each key.
+    pub(super) fn once(args: &AccumulatorArgs) -> Result<InOrder> {
+        InOrder::of(args, None, true)
+    }
+
+    fn of(args: &AccumulatorArgs, between: Option<String>, once: bool) -> Result<InOrder> {
         let keys = args.order_bys.iter().map(|key| {
             // The planner turns an aggregate round to use the order that rows have.
             let options = if args.is_reversed { !key.options } else { key.options };
-            Ok(SortField::new_with_options(key.expr.data_type(args.schema)?, options))
+            let keys = sorted_by(&new_empty_array(&key.expr.data_type(args.schema)?), once)?;
+            Ok(SortField::new_with_options(keys.data_type().clone(), options))
         });
         let value_type = args.expr_fields[0].data_type().clone();
         Ok(InOrder {
@@ -60,6 +73,7 @@ impl InOrder {
             value_type,
             arguments: args.exprs.len(),
             ignores_nulls: args.ignore_nulls,
+            once,
             between,
             groups: vec![],
             bytes: 0,
@@ -68,7 +82,8 @@ impl InOrder {
 
     /// Gives each row that passes the filter, by its place, with its key and its value.
     fn each_row(&self, given: &[ArrayRef], filter: Option<&BooleanArray>, mut take: impl FnMut(usize, [&[u8]; 2])) -> Result<()> {
-        let (keys, values) = (self.keys.convert_columns(&given[self.arguments..])?, self.values.convert_columns(&given[..1])?);
+        let keys = given[self.arguments..].iter().map(|keys| sorted_by(keys, self.once)).collect::<Result<Vec<_>>>()?;
+        let (keys, values) = (self.keys.convert_columns(&keys)?, self.values.convert_columns(&given[..1])?);
         let is_ignored = |row: usize| self.ignores_nulls && given[0].is_null(row);
         let passes = |row: &usize| filter.is_none_or(|filter| filter.is_valid(*row) && filter.value(*row)) && !is_ignored(*row);
         (0..values.num_rows()).filter(passes).for_each(|row| take(row, [keys.row(row).data(), values.row(row).data()]));
@@ -83,20 +98,28 @@ impl InOrder {
 
     /// A list for each group; NULL for one without rows. Rows with equal keys stay as they came.
     fn lists(&self, groups: &[Vec<u8>]) -> Result<ListArray> {
-        let (mut rows, mut lengths) = (vec![], Vec::with_capacity(groups.len()));
+        let (mut sorted, mut values, mut lengths) = (vec![], vec![], Vec::with_capacity(groups.len()));
         for group in groups {
             cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
-            let first = rows.len();
-            rows.extend(rows_of(group));
-            rows[first..].sort_by_key(|[key, _]| *key);
-            lengths.push(rows.len() - first);
+            sorted.extend(rows_of(group));
+            sorted.sort_by_key(|[key, _]| *key);
+            if self.once {
+                sorted.dedup_by_key(|[key, _]| *key);
+            }
+            lengths.push(sorted.len());
+            values.extend(sorted.drain(..).map(|[_, value]| value));
         }
         let parser = self.values.parser();
-        let values = cast(&self.values.convert_rows(rows.iter().map(|[_, value]| parser.parse(value)))?[0], &self.value_type)?;
+        let values = cast(&self.values.convert_rows(values.iter().map(|value| parser.parse(value)))?[0], &self.value_type)?;
         let are_there = lengths.iter().map(|length| *length > 0).collect();
         let item = Arc::new(Field::new_list_field(self.value_type.clone(), true));
         Ok(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), values, Some(are_there))?)
     }
+}
+
+/// Keys that are to be told equal have one spelling.
+fn sorted_by(keys: &ArrayRef, once: bool) -> Result<ArrayRef> {
+    if once { as_compared(keys) } else { Ok(keys.clone()) }
 }
 
 fn write(group: &mut Vec<u8>, row: [&[u8]; 2]) {

@@ -14,6 +14,7 @@ use datafusion::logical_expr::ScalarUDF;
 use super::calendar::out_of_range;
 use super::intervals::INTERVAL;
 use super::native::{Call, Native, plain, sql_error};
+use crate::values::DAY_MICROS;
 use crate::values::interval::of_scaled_parts;
 use quire_types::SqlType;
 
@@ -28,7 +29,6 @@ const WIDE: DataType = DataType::Decimal256(76, 0);
 /// Bits of the lowest part, and of the next. Months have the rest.
 const MICROS_BITS: u8 = 96;
 const DAYS_BITS: u8 = 72;
-const MICROS_A_DAY: i128 = 86_400_000_000;
 
 pub(super) fn udfs() -> [ScalarUDF; 3] {
     [
@@ -64,7 +64,7 @@ fn parts(sum: i256) -> [i128; 3] {
 pub(super) fn lengths_of_addends(addends: &ArrayRef) -> ArrayRef {
     let length = |addend| {
         let [months, days, micros] = parts(addend);
-        (30 * months + days) * MICROS_A_DAY + micros
+        (30 * months + days) * i128::from(DAY_MICROS) + micros
     };
     Arc::new(addends.as_primitive::<Decimal256Type>().unary::<_, Decimal128Type>(length))
 }

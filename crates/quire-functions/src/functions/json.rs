@@ -12,11 +12,16 @@ use super::native::{Call, sql_error};
 use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::rows::NAMED;
 use super::text::outputs;
-use crate::json::{canonical, items, kind, members, plain, quoted, sort_key};
+use crate::json::{canonical, items, kind, members, plain, quoted};
 use crate::values::{DateForm, Home, Style, trimmed};
 use crate::{SqlError, values};
 
 use Kind::{Any, Array, Json, Jsonb, Text};
+
+/// Makes `"key" : value`, for the aggregates that give objects.
+pub const JSON_MEMBER: &str = "quire_json_member";
+/// What makes JSON of the values that aggregates gather.
+pub const JSON_GATHERED: [&str; 3] = ["quire_json_item", "to_jsonb", JSON_MEMBER];
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     // Each for both types: of the same text a `jsonb` is made, when that is what the function gives.
@@ -52,18 +57,12 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         // What json_agg gathers.
         stable("quire_json_item", vec![form(&[Any], Gives::Is(Json), item)]),
         // What json_object_agg gathers, of a key and the text of its value.
-        stable("quire_json_member", vec![form(&[Any, Text], Gives::Is(Text), member)]),
+        stable(JSON_MEMBER, vec![form(&[Any, Any], Gives::Is(Text), member)]),
         // What json_agg and json_object_agg make of the values that were gathered.
-        gathered("quire_json_list", &[Array], Json, |call| gathered_list(call, false)),
-        gathered("quire_json_distinct", &[Array], Json, |call| gathered_list(call, true)),
-        gathered("quire_jsonb_list", &[Array], Jsonb, |call| gathered_list(call, false)),
-        gathered("quire_jsonb_distinct_asc_nulls_last", &[Array], Jsonb, |call| distinct_list(call, false, false)),
-        gathered("quire_jsonb_distinct_asc_nulls_first", &[Array], Jsonb, |call| distinct_list(call, false, true)),
-        gathered("quire_jsonb_distinct_desc_nulls_last", &[Array], Jsonb, |call| distinct_list(call, true, false)),
-        gathered("quire_jsonb_distinct_desc_nulls_first", &[Array], Jsonb, |call| distinct_list(call, true, true)),
-        gathered("quire_json_object", &[Array], Json, |call| gathered_object(call, false)),
-        gathered("quire_json_distinct_object", &[Array], Json, |call| gathered_object(call, true)),
-        gathered("quire_jsonb_object", &[Array], Jsonb, |call| gathered_object(call, false)),
+        gathered("quire_json_list", &[Array], Json, gathered_list as fn(&Call) -> Result<ArrayRef>),
+        gathered("quire_jsonb_list", &[Array], Jsonb, gathered_list),
+        gathered("quire_json_object", &[Array], Json, gathered_object),
+        gathered("quire_jsonb_object", &[Array], Jsonb, gathered_object),
         Function::udf(
             "json_strip_nulls",
             vec![form(&[Json], Gives::Is(Json), |call| call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json)))))))],
@@ -335,15 +334,11 @@ fn item(call: &Call) -> Result<ArrayRef> {
     call.texts(column(call, 0)?.into_iter().map(|value| Ok(value.map(lead))))
 }
 
-/// With `is_distinct`, each of the values once; they come sorted.
-fn gathered_list(call: &Call, is_distinct: bool) -> Result<ArrayRef> {
+fn gathered_list(call: &Call) -> Result<ArrayRef> {
     let lists = list_of_texts(&call.arrays[0])?;
     made(
         call,
-        each1(lists, |mut items| {
-            if is_distinct {
-                items.dedup();
-            }
+        each1(lists, |items| {
             let mut out = String::from("[");
             for (at, item) in items.iter().enumerate() {
                 let item = item.as_deref().unwrap_or("null");
@@ -361,25 +356,6 @@ fn gathered_list(call: &Call, is_distinct: bool) -> Result<ArrayRef> {
     )
 }
 
-/// Each value once, in order.
-fn distinct_list(call: &Call, descends: bool, nulls_first: bool) -> Result<ArrayRef> {
-    let lists = list_of_texts(&call.arrays[0])?;
-    call.texts(each1(lists, |items| {
-        let key = |item: Option<String>| {
-            let mut key = vec![];
-            item.iter().for_each(|item| sort_key(item, &mut key));
-            (item.is_none() == (descends == nulls_first), key, item)
-        };
-        let mut keyed: Vec<_> = items.into_iter().map(key).collect();
-        keyed.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
-        keyed.dedup_by(|one, other| (one.0, &one.1) == (other.0, &other.1));
-        if descends {
-            keyed.reverse();
-        }
-        Ok(Some(crate::json::array(keyed.iter().map(|(_, _, item)| item.as_deref().unwrap_or("null")))))
-    }))
-}
-
 /// An argument's values as keys: as JSON has them, and in quotes.
 fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
     let (key, ty) = (call.arrays[at].data_type(), SqlType::of_field(&call.fields[at]));
@@ -391,21 +367,17 @@ fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
 }
 
 fn member(call: &Call) -> Result<ArrayRef> {
-    call.texts(
-        keys(call, 0)?.into_iter().zip(call.text(1)).map(|(key, value)| Ok(key.zip(value).map(|(key, value)| format!("{key} : {value}")))),
-    )
+    let members = keys(call, 0)?.into_iter().zip(with_null(column(call, 1)?));
+    call.texts(members.map(|(key, value)| Ok(key.map(|key| format!("{key} : {value}")))))
 }
 
-/// With `is_distinct`, each member once; they come sorted. One without a key is NULL.
-fn gathered_object(call: &Call, is_distinct: bool) -> Result<ArrayRef> {
+/// A member without a key is NULL.
+fn gathered_object(call: &Call) -> Result<ArrayRef> {
     made(
         call,
         each1(list_of_texts(&call.arrays[0])?, |members| {
             let members: Option<Vec<String>> = members.into_iter().collect();
-            let mut members = members.ok_or_else(|| SqlError::new("22023", "field name must not be null"))?;
-            if is_distinct {
-                members.dedup();
-            }
+            let members = members.ok_or_else(|| SqlError::new("22023", "field name must not be null"))?;
             Ok(Some(format!("{{ {} }}", members.join(", "))))
         }),
     )

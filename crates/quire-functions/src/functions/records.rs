@@ -140,7 +140,10 @@ fn as_structs(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayR
 pub fn row_key(row: Expr) -> Expr {
     let bytes = Gives::By(|_| plain(DataType::BinaryView));
     let run = |call: &Call| match call.arrays[0].data_type() {
-        DataType::Null => Ok(arrow::array::new_null_array(&DataType::BinaryView, call.rows)),
+        // A NULL that had no type is a text by now.
+        _ if call.arrays[0].logical_null_count() == call.arrays[0].len() => {
+            Ok(arrow::array::new_null_array(&DataType::BinaryView, call.rows))
+        }
         DataType::List(_) => as_bytes(&[compared_by(&call.arrays[0], &call.fields[0], call.home)?], &call.arrays[0]),
         _ => compared_by(&call.arrays[0], &call.fields[0], call.home),
     };

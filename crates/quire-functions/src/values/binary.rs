@@ -10,13 +10,12 @@ use quire_types::SqlType;
 use super::arrays::write_binary_array;
 use super::network::write_network_binary;
 use super::records::write_binary_record;
-use super::{ValueError, bits, exact, hstore, money, ranges, tid, timetz, write_text};
+use super::{DAY_MICROS, ValueError, bits, exact, hstore, money, ranges, tid, timetz, write_text};
 use crate::{geometry, text_search};
 
 /// Days from 1970-01-01 to 2000-01-01, where binary dates begin.
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
-const DAY_MICROS: i64 = 86_400_000_000;
 /// What PostgreSQL takes for a date and a timestamp, counted from 2000.
 const DATES: std::ops::Range<i32> = -2_451_545..2_145_031_949;
 const TIMESTAMPS: std::ops::Range<i64> = -211_813_488_000_000_000..9_223_371_331_200_000_000;

@@ -14,7 +14,7 @@ use quire_types::{Figure, RangeOver, SqlType, TypeId, range_bytes, range_column}
 
 use super::arrays::with_items;
 use super::coerce::{strict, to_int};
-use super::datetime::{Home, local_to_utc, utc_to_local, write_timestamp};
+use super::datetime::{DAY_MICROS, Home, local_to_utc, utc_to_local, write_timestamp};
 use super::numeric::parse_decimal;
 use super::ranges::in_zone;
 use super::{
@@ -22,8 +22,6 @@ use super::{
     network, timetz, write_styled,
 };
 use crate::{geometry, json};
-
-const DAY_MICROS: i64 = 86_400_000_000;
 
 /// Types that convert among themselves alike.
 #[derive(Clone, Copy, PartialEq)]

@@ -24,7 +24,8 @@ pub(super) use zones::write_offset;
 pub(crate) use zones::{Zone, local_to_utc, utc_to_local};
 
 pub(super) const MICROS: i64 = 1_000_000;
-pub(super) const DAY_MICROS: i64 = 86_400 * MICROS;
+/// A day without a change of clocks.
+pub const DAY_MICROS: i64 = 86_400 * MICROS;
 /// How infinite dates and timestamps are kept; both ends sort where they belong.
 const DATE_INFINITY: i32 = i32::MAX;
 const DATE_MINUS_INFINITY: i32 = i32::MIN;

@@ -19,7 +19,7 @@ pub(crate) use builder::invalid_utf8;
 pub use builder::{ColumnBuilder, cut_name, normalize_text, parse_binary, parse_text};
 
 pub(crate) mod datetime;
-pub use datetime::{Home, is_relative, write_timestamp_in};
+pub use datetime::{DAY_MICROS, Home, is_relative, write_timestamp_in};
 
 mod enums;
 

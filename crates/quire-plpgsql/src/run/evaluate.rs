@@ -88,15 +88,19 @@ impl<'f> Frame<'f, '_> {
     }
 
     fn referenced(&self, reference: &Reference) -> Result<Value, Error> {
-        let value = if reference.field.is_some() { self.with_fields(reference.variable) } else { &self.values[reference.variable.0] };
+        if reference.field.is_none() && !reference.is_spread {
+            return Ok(self.values[reference.variable.0].clone());
+        }
+        let value = self.with_fields(reference.variable);
+        let Some(field) = &reference.field else { return Ok(value.into_owned()) };
         let name = &self.function.variables[reference.variable.0].name;
         let is_record = self.function.variables[reference.variable.0].ty == Type::Record;
-        match (&reference.field, &value.datum) {
-            (Some(field), Datum::Row(row)) => {
+        match &value.datum {
+            Datum::Row(row) => {
                 field_of(row, field).cloned().ok_or_else(|| Error::new("42703", format!("record \"{name}\" has no field \"{field}\"")))
             }
-            (Some(_), Datum::Null) if is_record => Err(store::unassigned(name)),
-            _ => Ok(value.clone()),
+            Datum::Null if is_record => Err(store::unassigned(name)),
+            _ => Ok(value.into_owned()),
         }
     }
 

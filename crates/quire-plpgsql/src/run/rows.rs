@@ -131,6 +131,7 @@ impl<'f> Frame<'f, '_> {
     /// One more member of the set.
     async fn add(&mut self, value: Value) -> Result<Flow, Error> {
         let value = match (&self.function.returns, &value.datum) {
+            (Type::Row(row), Datum::Null) => super::store::nulls(row),
             (Type::Row(_) | Type::Record, Datum::Row(_) | Datum::Null) | (Type::Scalar(_), _) => {
                 self.converted(value, &self.function.returns).await?
             }

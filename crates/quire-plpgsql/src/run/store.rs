@@ -1,5 +1,6 @@
 //! Assignments.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use quire_types::{SqlType, TypeId};
@@ -20,9 +21,14 @@ const TOLD_EVERY: usize = 64 << 10;
 pub(super) fn unset(ty: &Type) -> Value {
     match ty {
         Type::Scalar(scalar) => Value::null(scalar.ty),
-        Type::Row(row) => Value::row(row, row.fields.iter().map(|(_, field)| Value::null(field.ty)).collect()),
+        Type::Row(row) => Value::null(SqlType::Composite(row.id)),
         Type::Record | Type::Void => Value::null(SqlType::Composite(TypeId::RECORD)),
     }
+}
+
+/// A row that is there, and has only NULLs.
+pub(super) fn nulls(row: &Arc<RowType>) -> Value {
+    Value::row(row, row.fields.iter().map(|(_, field)| Value::null(field.ty)).collect())
 }
 
 pub(super) fn unassigned(name: &str) -> Error {
@@ -123,10 +129,7 @@ impl<'f> Frame<'f, '_> {
         let variable = &self.function.variables[id.0];
         let value = match (&variable.ty, value) {
             (Type::Scalar(_), value) => self.converted(value, &variable.ty).await?,
-            (ty, Value { datum: Datum::Null, .. }) => match variable.is_not_null {
-                true => Value::null(SqlType::Composite(TypeId::RECORD)),
-                false => unset(ty),
-            },
+            (ty, Value { datum: Datum::Null, .. }) => unset(ty),
             (ty @ Type::Row(row), value @ Value { datum: Datum::Text(_), .. }) => {
                 let value = self.host.cast(value, &Scalar::of(SqlType::Composite(row.id))).await?;
                 self.converted(value, ty).await?
@@ -152,17 +155,21 @@ impl<'f> Frame<'f, '_> {
         self.keep(place.variable, Value { ty, datum: Datum::Row(Arc::new(row)) })
     }
 
-    /// A variable, for who names a field of it: NEW and OLD have those of the table also where they are NULL.
-    pub(super) fn with_fields(&self, id: VariableId) -> &Value {
+    /// A variable, for who names a field of it: one of a declared type has them also while it is NULL, and so do NEW and OLD.
+    pub(super) fn with_fields(&self, id: VariableId) -> Cow<'_, Value> {
         let value = &self.values[id.0];
         let is_of_trigger = || self.function.special.iter().any(|(_, special)| *special == id);
-        self.no_row.as_ref().filter(|_| value.is_null() && is_of_trigger()).unwrap_or(value)
+        match &self.function.variables[id.0].ty {
+            Type::Row(row) if value.is_null() => Cow::Owned(nulls(row)),
+            _ => Cow::Borrowed(self.no_row.as_ref().filter(|_| value.is_null() && is_of_trigger()).unwrap_or(value)),
+        }
     }
 
     /// A field's type, and the row that it is of.
     fn field(&self, id: VariableId, field: &str) -> Result<(Scalar, Arc<Row>), Error> {
         let name = &self.function.variables[id.0].name;
-        let Datum::Row(row) = &self.with_fields(id).datum else { return Err(unassigned(name)) };
+        let whole = self.with_fields(id);
+        let Datum::Row(row) = &whole.datum else { return Err(unassigned(name)) };
         let missing = || Error::new("42703", format!("record \"{name}\" has no field \"{field}\""));
         let value = field_of(row, field).ok_or_else(missing)?;
         let declared = row.ty.as_ref().and_then(|ty| ty.fields.iter().find(|(name, _)| **name == *field));

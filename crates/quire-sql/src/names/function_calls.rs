@@ -15,7 +15,6 @@ use crate::SqlError;
 use crate::names::functions::{Given, choose, takes};
 use crate::names::resolver::Resolver;
 use crate::postgres::builtin_functions;
-use crate::syntax::ast;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::function_forms::VARIADIC_MARK;
 use crate::syntax::identifiers::{fold, split};
@@ -223,14 +222,4 @@ pub(crate) fn placed(catalog: &Catalog, path: &[String], schema: SchemaId, name:
 /// Whether a kept text calls the function.
 pub(crate) fn calls(text: &str, function: FunctionId) -> bool {
     [format!("\"{PREFIX}{function}\""), format!("\"{PREFIX}{function}{AGGREGATE}\"")].iter().any(|name| text.contains(name))
-}
-
-/// Makes rows of what a function in a select list gives as a list. Whether it was one.
-pub(crate) fn unnest(expr: &mut Expr, catalog: &Catalog) -> bool {
-    let Expr::Function(call) = &*expr else { return false };
-    let gives_rows = called(&call.name).and_then(|id| catalog.functions.get(id)).is_some_and(|function| function.returns_set);
-    if gives_rows {
-        *expr = ast::call("unnest", vec![expr.clone()]);
-    }
-    gives_rows
 }

@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::names::function_calls::{lasting_name, meant_with, put_in_place};
 use crate::names::functions::value_type;
 use crate::names::resolver::Resolver;
-use crate::names::user_function::ARGUMENT;
+use crate::names::typed_arguments::ARGUMENT;
 use crate::syntax::ast::{call, call_with};
 use crate::syntax::mentioned_columns::argument_names_column;
 use crate::syntax::queries;

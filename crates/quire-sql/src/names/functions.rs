@@ -297,8 +297,10 @@ pub(crate) fn distance(given: Given, wanted: FunctionType) -> Option<u32> {
         // An `oid` is a bigint here.
         (SqlType::Reg(_) | SqlType::Oid, SqlType::Int8) => Some(5),
         (SqlType::Reg(_), to) if is_text(to) => Some(6),
-        // Rows fit where any row does.
-        (SqlType::Composite(_), SqlType::Composite(TypeId::RECORD)) => Some(5),
+        // Rows fit where any row does, and one of no declared type is cast.
+        (SqlType::Composite(_), SqlType::Composite(TypeId::RECORD)) | (SqlType::Composite(TypeId::RECORD), SqlType::Composite(_)) => {
+            Some(5)
+        }
         _ => None,
     }
 }

@@ -13,7 +13,7 @@ use quire_walk::{VisitMut, visit_expressions};
 
 use crate::names::functions::{is_polymorphic, takes};
 use crate::names::resolver::Resolver;
-use crate::names::user_function::ARGUMENT;
+use crate::names::typed_arguments::ARGUMENT;
 use crate::names::{function_calls, function_parameters};
 use crate::syntax::ast::call;
 use crate::syntax::bound_parameters::{parameter_number, replace};

@@ -165,7 +165,7 @@ impl Variables<'_> {
         }
         let parts: Vec<&str> = names.iter().map(String::as_str).collect();
         let found = self.scope.find(&parts).filter(|found| found.names == names.len())?;
-        Some(call(FIELDS, vec![self.number(found)]))
+        Some(call(FIELDS, vec![self.number(Reference { is_spread: true, ..found })]))
     }
 
     fn expression(&mut self, expr: &mut Expr) -> Result<(), SqlError> {

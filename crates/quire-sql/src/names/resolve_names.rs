@@ -21,12 +21,11 @@ use crate::names::grouped_keys;
 use crate::names::resolver::Resolver;
 use crate::names::{
     ambiguous_columns, extension_functions, function_calls, function_relations, join_using, lateral_names, merge_clauses,
-    misplaced_aggregates, outer_aggregates, populated_records, reg_casts, row_expansion, rows_in_changes, short_aliases, unnested_rows,
-    user_types, whole_rows,
+    misplaced_aggregates, outer_aggregates, populated_records, reg_casts, row_expansion, rows_in_changes, set_calls, short_aliases,
+    unnested_rows, user_types, whole_rows,
 };
 use crate::names::{shadowed_columns, shadowed_outer_columns};
 use crate::syntax::aggregates::is_in_disguise;
-use crate::syntax::column_names::column_name;
 use crate::syntax::depth_limit::{TARGETS_MAX, too_many_targets};
 use crate::syntax::identifiers::{fold, in_other_database, missing_relation, split};
 use crate::syntax::modifying_ctes::returns_nothing;
@@ -66,6 +65,9 @@ pub(crate) fn resolve(
         return Err(*error);
     }
     cancel::check()?;
+    if names.calls_set {
+        set_calls::write_out(&mut statement, names.catalog);
+    }
     let is_joined_change = rows_in_changes::changed_tables(&statement).len() > 1;
     if names.has_select || is_joined_change {
         ambiguous_columns::check(&mut statement, &names.resolver())?;
@@ -126,6 +128,8 @@ struct Names<'a> {
     names_row: bool,
     /// Whether there is a `(row).*`, or an `unnest` in FROM that may be of rows.
     spreads_row: bool,
+    /// Whether a user's function that gives rows is called in an expression.
+    calls_set: bool,
     /// Whether there is a MERGE.
     merges: bool,
     /// Whether there is a SELECT.
@@ -148,6 +152,7 @@ impl<'a> Names<'a> {
             called: vec![],
             names_row: false,
             spreads_row: false,
+            calls_set: false,
             merges: false,
             has_select: false,
             subqueries: 0,
@@ -433,15 +438,9 @@ impl VisitorMut for Names<'_> {
         if self.called.iter().all(Vec::is_empty) {
             flow(misplaced_aggregates::check(select, self.is_aggregate))?;
         }
-        for item in &mut select.projection {
-            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
-                let name = matches!(expr, Expr::Function(_)).then(|| column_name(expr));
-                if function_calls::unnest(expr, self.catalog)
-                    && let (SelectItem::UnnamedExpr(expr), Some(name)) = (&*item, name)
-                {
-                    *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', name) };
-                }
-            }
+        // Before ARRAY(SELECT …) is rewritten.
+        if self.calls_set {
+            set_calls::write_out(select, self.catalog);
         }
         whole_rows::name_in_full(select);
         ControlFlow::Continue(())
@@ -482,6 +481,7 @@ impl VisitorMut for Names<'_> {
             }
             _ => {}
         }
+        self.calls_set |= set_calls::gives_rows(expr, self.catalog);
         if let Some(call) = special_value(expr) {
             *expr = call;
         }

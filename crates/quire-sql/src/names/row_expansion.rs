@@ -15,7 +15,7 @@ use crate::names::join_using::Written;
 use crate::names::resolver::Resolver;
 use crate::names::row_types::{RowTypes, factors};
 use crate::names::whole_rows::name_of;
-use crate::names::{function_calls, function_relations, rows_in_changes, unnested_rows};
+use crate::names::{function_relations, rows_in_changes, set_calls, unnested_rows};
 use crate::syntax::ast::without_parentheses;
 use crate::syntax::casts::cast_to;
 use crate::syntax::expressions::nested;
@@ -131,7 +131,7 @@ impl SpreadRows<'_> {
         };
         let ty = self.type_of(&select.from, &row);
         let mut item = without_parentheses(&row).clone();
-        function_calls::unnest(&mut item, self.resolver.catalog);
+        set_calls::unnest(&mut item, self.resolver.catalog);
         let root = match ty {
             _ if !is_unnest(&item) => root.clone(),
             // Out of an array a row of a type comes as its text.

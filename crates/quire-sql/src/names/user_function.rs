@@ -29,7 +29,7 @@ use quire_types::{
 use tokio::sync::{mpsc, oneshot};
 
 use crate::names::function_calls::called_as;
-use crate::names::functions::{Given, actual_type, choose, distance, value_type};
+use crate::names::functions::{Given, actual_type, choose, value_type};
 use crate::names::user_aggregate::Folding;
 use crate::{SqlError, values};
 
@@ -146,18 +146,28 @@ impl UserFunction {
         self.signature.volatility == Volatility::Volatile
     }
 
-    /// The one that is meant with such arguments.
-    fn meant(&self, given: &[Given]) -> Result<&Arc<FunctionDef>> {
+    /// The one that is meant with such arguments, or else with what they are `taken` for.
+    fn meant(&self, given: &[Given], taken: Taken) -> Result<&Arc<FunctionDef>> {
         let found = match self.candidates.as_slice() {
             [only] if only.given().count() == 0 && given.is_empty() => Some(only),
             candidates => choose(candidates, given).map_err(sql_error)?,
         };
-        found.ok_or_else(|| {
+        let takes = |function: &&Arc<FunctionDef>| {
+            let mut given = given.to_vec();
+            given.iter_mut().zip(function.given()).for_each(|(given, parameter)| *given = taken(*given, value_type(parameter.ty)));
+            matches!(choose(std::slice::from_ref(*function), &given), Ok(Some(_)))
+        };
+        found.or_else(|| self.candidates.iter().find(takes)).ok_or_else(|| {
             let types = given.iter().map(|given| given.ty.map_or_else(|| "unknown".to_string(), SqlType::unbounded_name));
             let message = format!("function {}({}) does not exist", self.candidates[0].name, types.collect::<Vec<_>>().join(", "));
             let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
             sql_error(SqlError::new("42883", message).with_hint(hint))
         })
+    }
+
+    /// 42883 unless one takes the arguments of a finished plan.
+    pub(super) fn check(&self, args: &ReturnFieldArgs) -> Result<()> {
+        self.meant(&self.given(args.arg_fields, args.scalar_arguments), as_finally).map(drop)
     }
 
     /// What a call gives; an aggregate has been given lists.
@@ -174,6 +184,22 @@ impl UserFunction {
     }
 }
 
+/// A text may be what is kept as one and has lost its note: `max(mood)`, `coalesce(a_uuid, b_uuid)`. Enums and rows have theirs again when a plan is
+/// finished, and the call is [checked](super::typed_arguments::check_arguments) then.
+pub(super) fn as_later(given: Given, wanted: SqlType) -> Given {
+    let text = if wanted.element().is_some() { SqlType::Text.array() } else { SqlType::Text };
+    let is_kept_as_text = matches!(wanted.element().unwrap_or(wanted), SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_));
+    if given.ty == Some(text) && is_kept_as_text { Given { ty: Some(wanted) } } else { given }
+}
+
+/// The same, in a finished plan.
+pub(super) fn as_finally(given: Given, wanted: SqlType) -> Given {
+    if matches!(wanted, SqlType::Enum(_) | SqlType::Composite(_)) { given } else { as_later(given, wanted) }
+}
+
+/// What an argument is taken for, where a type is wanted.
+pub(super) type Taken = fn(Given, SqlType) -> Given;
+
 /// What functions have in common of which a call means one.
 fn called_by(function: &Arc<FunctionDef>) -> (SchemaId, &str) {
     (function.schema, &function.name)
@@ -185,14 +211,12 @@ fn not_among<'f>(functions: &'f UserFunctions, others: &'f UserFunctions) -> imp
 }
 
 /// The types of what a call gives, as far as they are known.
-fn given(fields: &[FieldRef], constants: &[Option<&ScalarValue>]) -> Vec<Given> {
+pub(super) fn given(fields: &[FieldRef], constants: &[Option<&ScalarValue>]) -> Vec<Given> {
     let of = |(field, constant): (&FieldRef, Option<&ScalarValue>)| {
         let noted = field.metadata().contains_key(FIELD_SQL_TYPE);
         let ty = match constant {
             Some(ScalarValue::Null) => None,
             Some(ScalarValue::Utf8(_) | ScalarValue::Utf8View(_)) if !noted => None,
-            // What fits into an integer is one.
-            Some(ScalarValue::Int64(Some(value))) if !noted && i32::try_from(*value).is_ok() => Some(SqlType::Int4),
             _ if *field.data_type() == DataType::Null => None,
             _ => SqlType::of_rows(field).or_else(|| SqlType::of_field(field)),
         };
@@ -268,9 +292,22 @@ impl ScalarUDFImpl for UserFunction {
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
         let given = self.given(args.arg_fields, args.scalar_arguments);
-        let function = self.meant(&given)?;
+        let function = self.meant(&given, as_later)?;
         let one = result_field(function, &given);
         Ok(Arc::new(if function.returns_set { list_of(one) } else { one }))
+    }
+
+    /// Settles which one is meant. Operators know less of their operands' types: nothing of what a subquery gives as a text.
+    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
+        if self.candidates.len() == 1 {
+            return Ok(ExprSimplifyResult::Original(args));
+        }
+        let fields = args.iter().map(|arg| Ok(arg.to_field(info.schema())?.1)).collect::<Result<Vec<_>>>()?;
+        let meant = self.meant(&self.given(&fields, &args.iter().map(Expr::as_literal).collect::<Vec<_>>()), as_later)?;
+        // An aggregate has no namesakes here.
+        let (name, calls, signature) = (self.name.clone(), self.calls.clone(), self.signature.clone());
+        let only = UserFunction { name, candidates: vec![meant.clone()], folding: None, calls, signature };
+        Ok(ExprSimplifyResult::Simplified(ScalarUDF::from(only).call(args)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -283,7 +320,7 @@ impl ScalarUDFImpl for UserFunction {
             })
             .collect();
         let given = self.given(&args.arg_fields, &constants);
-        let function = self.meant(&given)?.clone();
+        let function = self.meant(&given, as_later)?.clone();
         let is_constant = function.volatility != FunctionVolatility::Volatile && constants.iter().all(Option::is_some);
         let rows = if is_constant { 1 } else { args.number_rows };
         let home = home_of(&args.config_options);
@@ -374,82 +411,6 @@ fn gathered(items: &[ArrayRef], item: SqlType, rows: usize) -> Result<ArrayRef> 
     let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
     let values = if parts.is_empty() { new_empty_array(field.data_type()) } else { concat(&parts)? };
     Ok(Arc::new(ListArray::try_new(field, OffsetBuffer::from_lengths(vec![items.len(); rows]), values, None)?))
-}
-
-/// Gives an argument, or a function's value, the type that the function declares: `(value, type, function)`,
-/// without a function where any assignment will do.
-pub(crate) const ARGUMENT: &str = "quire_argument";
-
-/// See [`ARGUMENT`].
-pub(crate) fn typed_argument() -> ScalarUDF {
-    ScalarUDF::from(TypedArgument { signature: Signature::any(3, Volatility::Immutable) })
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct TypedArgument {
-    signature: Signature,
-}
-
-fn constant(value: Option<&ScalarValue>) -> Result<String> {
-    let text = value.and_then(|value| value.try_as_str().flatten());
-    text.map(str::to_string).ok_or_else(|| DataFusionError::Internal("an argument's type is a constant".into()))
-}
-
-fn declared(name: &str) -> Result<SqlType> {
-    SqlType::parse_name(name).ok_or_else(|| DataFusionError::Internal(format!("{name} is no type")))
-}
-
-impl ScalarUDFImpl for TypedArgument {
-    fn name(&self) -> &str {
-        ARGUMENT
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Err(DataFusionError::Internal("an argument is planned by its field".into()))
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        let constant = |at: usize| constant(args.scalar_arguments.get(at).copied().flatten());
-        let (ty, function) = (declared(&constant(1)?)?, constant(2)?);
-        let given = given(&args.arg_fields[..1], args.scalar_arguments);
-        if !function.is_empty() && distance(given[0], FunctionType::Value(ty, None)).is_none() {
-            let shown = given[0].ty.map_or_else(|| "unknown".to_string(), SqlType::unbounded_name);
-            let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
-            return Err(sql_error(SqlError::new("42883", format!("function {function}({shown}) does not exist")).with_hint(hint)));
-        }
-        Ok(Arc::new(ty.computed_field(ARGUMENT)))
-    }
-
-    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        if let [value, Expr::Literal(name, _), _] = args.as_slice()
-            && matches!(value, Expr::Column(_))
-        {
-            let (_, field) = value.to_field(info.schema())?;
-            if SqlType::of_field(&field) == Some(declared(&constant(Some(name))?)?) && field.is_nullable() {
-                return Ok(ExprSimplifyResult::Simplified(value.clone()));
-            }
-        }
-        Ok(ExprSimplifyResult::Original(args))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let (value, rows) = match &args.args[0] {
-            ColumnarValue::Scalar(value) => (value.to_array()?, None),
-            ColumnarValue::Array(array) => (array.clone(), Some(())),
-        };
-        let ty = SqlType::of_field(&args.return_field).unwrap_or(SqlType::Text);
-        let column = ColumnDef::new(ColumnId(0), "argument", ty);
-        let home = home_of(&args.config_options);
-        let typed = values::coerce(value, &args.arg_fields[0], &column, "", &home).map_err(|error| sql_error(SqlError::from(error)))?;
-        match rows {
-            Some(()) => Ok(ColumnarValue::Array(typed)),
-            None => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&typed, 0)?)),
-        }
-    }
 }
 
 #[cfg(test)]

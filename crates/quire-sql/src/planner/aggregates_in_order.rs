@@ -33,7 +33,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// The aggregate that an expression is, under whatever name.
-pub(super) fn function(expr: &Expr) -> Option<&AggregateFunction> {
+fn function(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
         Expr::AggregateFunction(function) => Some(function),
         Expr::Alias(alias) => function(&alias.expr),

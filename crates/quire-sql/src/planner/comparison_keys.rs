@@ -14,7 +14,10 @@ use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::min_max::min_udaf;
 use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, lit, when};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, when,
+};
 use quire_functions::functions::{as_document, cast_scalar, cast_udf, compared_key, sql_error};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
@@ -187,21 +190,17 @@ fn null_if_equal(args: Vec<Expr>, ty: SqlType, schema: &DFSchema) -> Result<Expr
     Ok(typed(when(is_other, null).otherwise(value)?, ty))
 }
 
-/// The greatest or the least of some values; NULLs do not count.
-fn furthest(args: Vec<Expr>, ty: SqlType, is_greatest: bool) -> Result<Expr> {
-    let mut chosen: Option<Expr> = None;
-    for value in args {
-        chosen = Some(match chosen {
-            None => value,
-            Some(best) => {
-                let (one, other) = (key(best.clone(), ty)?, key(value.clone(), ty)?);
-                let stays = if is_greatest { one.gt_eq(other) } else { one.lt_eq(other) };
-                when(value.clone().is_null().or(stays), best).otherwise(value)?
-            }
-        });
-    }
-    let chosen = chosen.ok_or_else(|| DataFusionError::Internal("there is something to choose from".into()))?;
-    Ok(typed(chosen, ty))
+/// The greatest or the least of some values: the first that stays beside all that follow it. NULLs do not count.
+fn furthest(mut args: Vec<Expr>, ty: SqlType, is_greatest: bool) -> Result<Expr> {
+    let keys = args.iter().map(|value| key(value.clone(), ty)).collect::<Result<Vec<Expr>>>()?;
+    let last = args.pop().ok_or_else(|| DataFusionError::Internal("there is something to choose from".into()))?;
+    let op = if is_greatest { Operator::GtEq } else { Operator::LtEq };
+    let branches = args.into_iter().enumerate().filter_map(|(at, value)| {
+        let stays = |other: &Expr| other.clone().is_null().or(binary_expr(keys[at].clone(), op, other.clone()));
+        Some((Box::new(conjunction(keys[at + 1..].iter().map(stays))?), Box::new(value)))
+    });
+    let branches: Vec<_> = branches.collect();
+    Ok(typed(if branches.is_empty() { last } else { Expr::Case(Case::new(None, branches, Some(Box::new(last)))) }, ty))
 }
 
 /// The node with keys in the place of values.

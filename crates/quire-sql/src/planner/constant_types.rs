@@ -19,13 +19,16 @@ use crate::planner::node_expressions::rewritten;
 
 /// A quotient of numerics: of literals, if both operands are computed of numbers alone.
 pub(super) fn quotient(operands: [&Expr; 2]) -> Expr {
-    let are_constant = operands.iter().all(|operand| is_of_numbers(operand));
-    let literal = |operand: &Expr| are_constant.then(|| computed(operand)).flatten();
-    let operands: Vec<Expr> = operands.into_iter().map(|operand| as_decimal(literal(operand).unwrap_or_else(|| operand.clone()))).collect();
+    let operands: Vec<Expr> = literals(operands).unwrap_or_else(|| operands.map(Expr::clone)).map(as_decimal).into();
     match operands.iter().all(|operand| matches!(operand, Expr::Literal(..))) {
         true => quotient_of_literals().call(operands),
         false => operator_call("quire_divide", operands),
     }
+}
+
+/// Operands that are both computed of numbers alone, as literals where that gives one.
+pub(super) fn literals(operands: [&Expr; 2]) -> Option<[Expr; 2]> {
+    operands.into_iter().all(is_of_numbers).then(|| operands.map(|operand| computed(operand).unwrap_or_else(|| operand.clone())))
 }
 
 /// Whether it is the same in every session, at any time.

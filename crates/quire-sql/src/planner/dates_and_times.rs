@@ -26,7 +26,8 @@ use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
-use crate::planner::time_zone_casts::{DAY_MICROS, casted};
+use crate::planner::time_zone_casts::casted;
+use crate::values::DAY_MICROS;
 
 /// The optimized plan without such casts and sums.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {

@@ -31,7 +31,7 @@ const DIGITS_MAX: u8 = 38;
 /// Functions of a numeric whose result has other digits than it.
 const ROUNDING: [&str; 2] = ["round", "trunc"];
 /// Functions that make texts or documents of their arguments.
-const WRITING_OUT: [&str; 12] = [
+const WRITING_OUT: [&str; 13] = [
     "concat",
     "concat_ws",
     "format",
@@ -44,6 +44,7 @@ const WRITING_OUT: [&str; 12] = [
     "jsonb_build_array",
     "jsonb_build_object",
     "quire_json_item",
+    "quire_json_member",
 ];
 
 /// The plan of a query whose rows a client is to see.
@@ -127,7 +128,7 @@ fn is_numeric(expr: &Expr, schema: &DFSchema) -> bool {
         Expr::BinaryExpr(BinaryExpr { op, .. }) => *op == Operator::Multiply,
         Expr::ScalarFunction(call) => {
             let name = call.func.name();
-            CHOOSING.contains(&name) || ["quire_divide", "quire_multiply", "quire_average", "extract"].contains(&name)
+            CHOOSING.contains(&name) || ["quire_divide", "quire_multiply", "quire_average", "extract", "nullif"].contains(&name)
         }
         _ => false,
     };
@@ -178,6 +179,7 @@ fn varies(expr: &Expr, schema: &DFSchema) -> bool {
             "quire_negative" | "quire_positive" => args.iter().any(|arg| varies(arg, schema)),
             name if ROUNDING.contains(&name) => args.first().is_some_and(|arg| varies(arg, schema)),
             name if CHOOSING.contains(&name) => differ(args.iter(), schema),
+            "nullif" => args.first().is_some_and(|first| varies(first, schema) || scale(given(first), schema) != scale(expr, schema)),
             _ => false,
         },
         _ => false,
@@ -206,16 +208,21 @@ fn results(case: &Case) -> impl Iterator<Item = &Expr> {
 fn differ<'a>(values: impl Iterator<Item = &'a Expr>, schema: &DFSchema) -> bool {
     let mut scales = vec![];
     for value in values {
-        match type_of(given(value), schema) {
-            Some(DataType::Decimal128(_, scale)) => scales.push(scale),
-            Some(DataType::Null) => {}
-            _ => scales.push(0),
-        }
+        scales.extend(scale(given(value), schema));
         if varies(value, schema) {
             return true;
         }
     }
     scales.iter().any(|scale| *scale != scales[0])
+}
+
+/// `None` of a NULL without a type.
+fn scale(expr: &Expr, schema: &DFSchema) -> Option<i8> {
+    match type_of(expr, schema) {
+        Some(DataType::Decimal128(_, scale)) => Some(scale),
+        Some(DataType::Null) => None,
+        _ => Some(0),
+    }
 }
 
 /// The same number with all its digits.
@@ -245,6 +252,7 @@ fn with_all_digits(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
             let numerics = match func.name() {
                 "extract" => return Ok(operator_call("quire_extract", args.clone())),
                 name if CHOOSING.contains(&name) => args.len(),
+                "nullif" if varies(expr, schema) => args.len(),
                 "quire_average" | "quire_negative" | "quire_positive" => 1,
                 name if ROUNDING.contains(&name) => 1,
                 _ => return exact(expr.clone()),

@@ -3,16 +3,17 @@
 //! DataFusion goes by the bytes, also for their order. `count` is given keys instead, by the pass of each type.
 
 use arrow::compute::SortOptions;
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, DFSchemaRef, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use quire_functions::functions::{of_distinct, shows_digits};
+use quire_functions::functions::{array_agg_once, of_distinct, shows_digits};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::PlanWalk;
 
+use crate::planner::keyed_types::keyed_type;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::operands::operand_field;
 
@@ -26,6 +27,28 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         false => Ok(Transformed::no(node)),
     })?;
     Ok(changed.data)
+}
+
+/// The plan as it was written, in which `array_agg` tells different rows, and arrays that have keys, by its ORDER BY: each pass gives that keys.
+pub(crate) fn by_order(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_nested = |expr: &Expr, schema: &DFSchema| {
+        let Expr::AggregateFunction(AggregateFunction { func, params }) = expr else { return false };
+        let ([value], [key], true) = (params.args.as_slice(), params.order_by.as_slice(), params.distinct) else { return false };
+        let has_parts = |field: FieldRef| SqlType::of_rows(&field).is_some() || keyed_type(&field).is_some_and(|ty| !ty.has_keys());
+        func.name() == "array_agg" && key.expr == *value && operand_field(value, schema).is_ok_and(has_parts)
+    };
+    let has_nested = |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(groups) if groups.aggr_expr.iter().any(|expr| is_nested(expr, groups.input.schema())));
+    if !contains_node(&plan, |node| Ok(has_nested(node)))? {
+        return Ok(plan);
+    }
+    let once = |expr: Expr, inputs: &[DFSchemaRef]| match expr {
+        Expr::AggregateFunction(mut call) if is_nested(&expr, &inputs[0]) => {
+            (call.func, call.params.distinct) = (array_agg_once(), false);
+            Ok(Transformed::yes(Expr::AggregateFunction(call)))
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    Ok(plan.transform_up_throughout(|node| if has_nested(&node) { rewritten(node, once) } else { Ok(Transformed::no(node)) })?.data)
 }
 
 fn has_one(node: &LogicalPlan) -> Result<bool> {

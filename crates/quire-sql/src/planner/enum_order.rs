@@ -10,7 +10,9 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, ScalarFunction, Sort as SortKey, WindowFunction};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{AggregateUDF, BinaryExpr, Distinct, Expr, LogicalPlan, Operator, Projection, WindowFunctionDefinition};
+use datafusion::logical_expr::{
+    AggregateUDF, BinaryExpr, Distinct, Expr, LogicalPlan, Operator, Projection, ReturnFieldArgs, WindowFunctionDefinition,
+};
 use quire_functions::functions::{
     self, CAST, InTypes, cast_scalar, enum_choice, enum_distinct, enum_extreme, enum_place, enum_value, over_frames, sql_error,
 };
@@ -18,6 +20,7 @@ use quire_types::{SqlType, UserTypes};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::base::result::WireType;
+use crate::names::typed_arguments::{check_arguments, is_of_user};
 use crate::planner::column_origins::wire_type_of;
 use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
@@ -113,6 +116,7 @@ fn by_place(keys: &mut [SortKey], schema: &DFSchema) -> bool {
 
 fn in_order(expr: Expr, schema: &DFSchema, types: &UserTypes, home: &values::Home<'_>) -> Result<Transformed<Expr>> {
     check(&expr, home)?;
+    check_call(&expr, schema)?;
     if let Some(test) = composites::null_test(&expr, schema) {
         return Ok(Transformed::yes(test));
     }
@@ -213,6 +217,17 @@ fn distinct_in_order(call: &AggregateFunction, schema: &DFSchema, types: &UserTy
     }
     let ty @ SqlType::Enum(id) = enum_of(value, schema)? else { return None };
     Some(enum_distinct(ty, types.get(id)?.labels(), SortOptions { descending: !key.asc, nulls_first: key.nulls_first }))
+}
+
+/// 42883 for a user's function that takes an enum or a row, and whose argument is a text even now.
+fn check_call(expr: &Expr, schema: &DFSchema) -> Result<()> {
+    let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return Ok(()) };
+    if !is_of_user(func) {
+        return Ok(());
+    }
+    // Of an argument that has no field yet the planner tells.
+    let Ok(fields) = args.iter().map(|arg| operand_field(arg, schema)).collect::<Result<Vec<_>>>() else { return Ok(()) };
+    check_arguments(func, ReturnFieldArgs { arg_fields: &fields, scalar_arguments: &args.iter().map(Expr::as_literal).collect::<Vec<_>>() })
 }
 
 /// 22P02 for a constant that is cast to an enum and is none of its values, or has others among its items.

@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{cast_udf, exact, is_exact, operator_call};
 use quire_types::SqlType;
 
+use crate::planner::constant_types::literals;
 use crate::planner::operands::Side;
 use crate::planner::window_keys::has_distance;
 
@@ -63,7 +64,11 @@ pub(super) fn have_no_room(columns: [&Field; 2]) -> bool {
 
 /// Whether 128 bits have no room for what an operator makes of two constants, of which one is a numeric.
 fn overflows(op: &BinaryOperator, left: &Expr, right: &Expr) -> bool {
-    let (Expr::Literal(left, _), Expr::Literal(right, _)) = (left, right) else { return false };
+    // A quotient is planned with what its operands give.
+    let computed = if *op == BinaryOperator::Divide { literals([left, right]) } else { None };
+    let [Expr::Literal(left, _), Expr::Literal(right, _)] = computed.as_ref().map_or([left, right], <[Expr; 2]>::each_ref) else {
+        return false;
+    };
     if ![left, right].iter().any(|value| matches!(value, ScalarValue::Decimal128(..))) {
         return false;
     }

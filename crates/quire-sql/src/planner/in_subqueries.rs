@@ -16,6 +16,7 @@ use quire_optimizer::{contains_node, has_expression};
 use quire_walk::PlanWalk;
 
 use crate::planner::node_expressions::rewritten;
+use crate::planner::volatile_values::plan_varies;
 
 /// What such a sub-query's rows are called.
 const ROWS: &str = "quire:in";
@@ -45,7 +46,7 @@ fn is_nameless(expr: &Expr) -> bool {
     let plan = subquery.subquery.as_ref();
     // A cast, as of `row_number()`, is called as its column is.
     let is_made_last = matches!(plan, LogicalPlan::Projection(list) if !matches!(list.expr.first(), Some(Expr::Column(_) | Expr::Cast(_))));
-    // Above a number there may come a step that gives it the type of what is looked for.
-    let may_change = |ty: &DataType| ty.is_numeric() || is_exact(ty);
+    // Above a number there may come a step that gives it the type of what is looked for, and above volatile values one that holds them.
+    let may_change = |ty: &DataType| ty.is_numeric() || is_exact(ty) || plan_varies(plan).unwrap_or(true);
     plan.schema().iter().next().is_some_and(|(relation, field)| relation.is_none() && (!is_made_last || may_change(field.data_type())))
 }

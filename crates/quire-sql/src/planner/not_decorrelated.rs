@@ -198,9 +198,11 @@ fn is_lateral_misread(join: &Join) -> bool {
     })
 }
 
-/// Whether rows that depend on the row around get values that differ from call to call. The planner's join would make those before it, once.
+/// Whether rows that depend on the row around get values that differ from call to call. The planner's join would make those before it, once;
+/// or there is no join, and they would be made wherever they are named.
 fn selects_varying(plan: &LogicalPlan) -> bool {
-    let is_one = |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(varies) && !list.input.all_out_ref_exprs().is_empty());
+    let selects = |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(varies));
+    let is_one = |node: &LogicalPlan| selects(node) && !node.all_out_ref_exprs().is_empty();
     plan.exists(|node| Ok(is_one(node))).unwrap_or(true)
 }
 

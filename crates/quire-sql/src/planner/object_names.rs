@@ -15,7 +15,7 @@ use crate::planner::node_expressions::{chosen, rewritten};
 use crate::planner::operands::operand_field;
 
 /// Functions that take a value of any type for its text.
-const OF_TEXTS: [&str; 13] = [
+const OF_TEXTS: [&str; 14] = [
     "concat",
     "concat_ws",
     "format",
@@ -29,6 +29,7 @@ const OF_TEXTS: [&str; 13] = [
     "json_build_object",
     "jsonb_build_object",
     "quire_json_item",
+    "quire_json_member",
 ];
 
 /// The plan with such notes.

@@ -26,7 +26,6 @@ use crate::planner::operands::{
     Kind, Planned, Side, is_of_session, is_untyped, left_to_planner, no_choice, no_operator, of_type, operand_field, operator_of,
     parameter, typed,
 };
-use crate::planner::time_zone_casts::DAY_MICROS;
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
     type_coercion, unnested_arrays, untyped_literals, window_counts, window_keys,
@@ -34,7 +33,7 @@ use crate::planner::{
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
 use crate::syntax::type_names::roomy;
 use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED, UNNOTED};
-use crate::values::{Home, MARKED_MIN};
+use crate::values::{DAY_MICROS, Home, MARKED_MIN};
 
 /// Aggregates whose result depends on the order of rows.
 pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value", "last_value", "nth_value"];
@@ -148,6 +147,11 @@ impl ExprPlanner for PgOperators {
         }
         match (name.as_str(), raw.args.len()) {
             ("sum", 1) => Ok(PlannerResult::Planned(self.sum(&raw))),
+            // `json_agg(DISTINCT x)` and its kind, as `syntax::aggregates` writes them.
+            ("array_agg", 1) if raw.distinct && is_json_of_keys(&raw) => {
+                (raw.func, raw.distinct) = (functions::array_agg_once(), false);
+                Ok(PlannerResult::Original(raw))
+            }
             ("avg", 1) => {
                 let count = aggregate(&raw, count_udaf(), raw.args.iter().map(counted).collect());
                 Ok(PlannerResult::Planned(self.average(&raw.args, |addend| aggregate(&raw, functions::sum(), vec![addend]), count)))
@@ -193,6 +197,11 @@ impl ExprPlanner for PgOperators {
             _ => Ok(PlannerResult::Original(raw)),
         }
     }
+}
+
+fn is_json_of_keys(raw: &RawAggregateExpr) -> bool {
+    matches!(&raw.args[0], Expr::ScalarFunction(call) if functions::JSON_GATHERED.contains(&call.name()))
+        && raw.order_by.first().is_some_and(|key| key.expr != raw.args[0])
 }
 
 fn is_interval_addend(expr: &Expr) -> bool {

@@ -191,6 +191,7 @@ async fn logical_plan(state: &mut SessionState, session: &State, statement: Stat
     let plan = Box::pin(as_written(state, statement)).await?;
     let plan = crate::planner::row_in_lists::over_tables(plan).map_err(datafusion_error)?;
     let plan = crate::planner::domain_checks::apply(plan, state).map_err(datafusion_error)?;
+    let plan = crate::planner::distinct_values::by_order(plan).map_err(datafusion_error)?;
     let plan = crate::planner::enum_order::apply(plan, state).map_err(datafusion_error)?;
     let plan = crate::planner::unnested_arrays::apply(plan).map_err(datafusion_error)?;
     let plan = crate::planner::object_names::apply(plan).map_err(datafusion_error)?;

@@ -24,11 +24,10 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use quire_functions::functions;
+use quire_functions::values::DAY_MICROS;
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
-
-pub(super) const DAY_MICROS: i64 = 86_400_000_000;
 
 /// The plan, whose types are resolved, with such casts in the session's time zone.
 pub(crate) fn apply(plan: LogicalPlan, config: &ConfigOptions) -> Result<LogicalPlan> {

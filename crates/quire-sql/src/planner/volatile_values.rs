@@ -3,7 +3,7 @@
 //! Some of DataFusion's rules replace a column by the expression behind it. A node above each projection or grouping with volatile
 //! expressions stops them ([`quire_optimizer::once`]). Where the query has no name for the value, as in `ORDER BY random()` and
 //! `coalesce(random(), 0)`, it gets a column of its own: a sort asks its input for what it still needs, and coalesce is planned as a CASE
-//! that evaluates its argument twice. So does `avg(random())`, which is a sum and a count.
+//! that evaluates its argument twice. Operands of groups and windows [have columns already](super::volatile_operands).
 //!
 //! Volatile values that are selected but not sorted by are computed after the sort: `SELECT nextval('s'), name … ORDER BY name` numbers the
 //! rows in that order, and with LIMIT uses no more numbers than it shows. Likewise after functions that give rows: `SELECT unnest(a), random()`
@@ -14,19 +14,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result, TableReference};
-use datafusion::logical_expr::expr::{AggregateFunctionParams, ScalarFunction};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::logical_plan::{Aggregate, Sort, SubqueryAlias, Window};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::logical_plan::{Sort, SubqueryAlias};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection};
 use parking_lot::Mutex;
 use quire_optimizer::{contains_expression, contains_node, copy_of, has_expression, is_once, once, varies};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::aggregates_in_order::function;
 use crate::planner::node_expressions::rewritten;
+use crate::planner::own_columns::{Maker, columns_of};
 
-/// What columns for such values are called, with a number.
-const NAMED: &str = "quire:once";
+const NAMED: Maker = Maker { name: "quire:once", asked_twice, holds: true };
 /// What columns are called that such values are computed from when rows are sorted, with a number.
 const GIVEN: &str = "quire:given";
 /// What the planner calls the lists of a select list that it makes rows of.
@@ -163,164 +161,39 @@ fn varying_columns(plan: &LogicalPlan) -> Vec<Column> {
 fn with_own_columns(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         LogicalPlan::Sort(sort) if sort.expr.iter().any(|sorted| varies(&sorted.expr)) => by_columns(sort).map(Transformed::yes),
-        LogicalPlan::Projection(projection) if projection.expr.iter().any(asks_twice) => {
-            let Projection { mut expr, input, .. } = projection;
-            let (names, mut own) = (NamePreserver::new_for_projection(), Own::default());
-            for expr in &mut expr {
-                let name = names.save(expr);
-                *expr = name.restore(own.read(std::mem::take(expr))?);
-            }
-            own.above(input)?.project(expr)?.build().map(Transformed::yes)
+        // Where the planner makes a join of IN, it looks for the column in a select list.
+        LogicalPlan::Subquery(query) if ends_held(&query.subquery) => {
+            let columns = columns_of(query.subquery.schema());
+            let rows = LogicalPlanBuilder::from(query.subquery.clone()).project(columns)?.build()?;
+            Ok(Transformed::yes(LogicalPlan::Subquery(query.with_plan(Arc::new(rows)))))
         }
-        LogicalPlan::Filter(filter) if asks_twice(&filter.predicate) => {
-            let Filter { predicate, input, .. } = filter;
-            let columns = columns_of(&input);
-            let mut own = Own::default();
-            let predicate = own.read(predicate)?;
-            own.above(input)?.filter(predicate)?.project(columns)?.build().map(Transformed::yes)
-        }
-        LogicalPlan::Window(window) if window.window_expr.iter().any(|expr| keys_of(expr).any(varies)) => {
-            over_columns(window).map(Transformed::yes)
-        }
-        LogicalPlan::Aggregate(groups) if !averaged(&groups.aggr_expr).is_empty() => of_columns(groups).map(Transformed::yes),
-        other => Ok(Transformed::no(other)),
+        other => NAMED.with_columns(other),
     }
 }
 
-/// The sum and the count of an average read the same values.
-fn of_columns(groups: Aggregate) -> Result<LogicalPlan> {
-    let (names, mut own) = (NamePreserver::new_for_projection(), Own::default());
-    let shared: Vec<_> = averaged(&groups.aggr_expr).into_iter().map(|(count, value)| (count, value, own.column(value.clone()))).collect();
-    let read = |expr: &Expr| {
-        let filter = function(expr).map(|function| &function.params.filter);
-        let column = |part: &Expr| {
-            shared.iter().find(|(count, value, _)| Some(&count.filter) == filter && *value == part).map(|(.., own)| own.clone())
-        };
-        let read = expr.clone().transform_down(|part| Ok(column(&part).map_or(Transformed::no(part), Transformed::yes)))?;
-        Ok(names.save(expr).restore(read.data))
-    };
-    let aggregates = groups.aggr_expr.iter().map(read).collect::<Result<_>>()?;
-    let rows = Arc::new(own.above(groups.input)?.build()?);
-    Aggregate::try_new(rows, groups.group_expr, aggregates).map(LogicalPlan::Aggregate)
-}
-
-/// Such values that a count and a sum both have, as their argument or filter, each with its count. Aggregates that are written apart have
-/// different filters: `syntax::repeated_aggregates`.
-fn averaged(aggregates: &[Expr]) -> Vec<(&AggregateFunctionParams, &Expr)> {
-    let called = |name: &'static str| {
-        aggregates.iter().filter_map(function).filter(move |function| function.func.name() == name).map(|function| &function.params)
-    };
-    let has = |sum: &AggregateFunctionParams, value: &Expr| {
-        sum.args.iter().chain(sum.filter.as_deref()).any(|given| given.exists(|part| Ok(part == value)).unwrap_or(false))
-    };
-    let counted = called("count").flat_map(|count| count.args.iter().chain(count.filter.as_deref()).map(move |value| (count, value)));
-    counted.filter(|(count, value)| varies(value) && called("sum").any(|sum| sum.filter == count.filter && has(sum, value))).collect()
-}
-
-fn by_columns(sort: Sort) -> Result<LogicalPlan> {
-    let columns = columns_of(&sort.input);
-    let mut own = Own::default();
-    let order: Vec<_> = sort
-        .expr
-        .into_iter()
-        .map(|mut sorted| {
-            if varies(&sorted.expr) {
-                sorted.expr = own.column(sorted.expr);
-            }
-            sorted
-        })
-        .collect();
-    own.above(sort.input)?.sort_with_limit(order, sort.fetch)?.project(columns)?.build()
-}
-
-/// What a window is divided and ordered by.
-fn keys_of(expr: &Expr) -> impl Iterator<Item = &Expr> {
-    let function = match expr {
-        Expr::Alias(alias) => alias.expr.as_ref(),
-        other => other,
-    };
-    let params = match function {
-        Expr::WindowFunction(function) => Some(&function.params),
-        _ => None,
-    };
-    params.into_iter().flat_map(|params| params.partition_by.iter().chain(params.order_by.iter().map(|sorted| &sorted.expr)))
-}
-
-/// Rows are sorted for a window, and then asked for its keys again. Its functions have the same keys.
-fn over_columns(window: Window) -> Result<LogicalPlan> {
-    let columns: Vec<Expr> = window.schema.columns().into_iter().map(Expr::Column).collect();
-    let (names, mut own) = (NamePreserver::new_for_projection(), Own::default());
-    let functions = window.window_expr.into_iter().map(|expr| {
-        let name = names.save(&expr);
-        let Expr::WindowFunction(mut function) = expr.clone().unalias() else { return expr };
-        let params = &mut function.params;
-        let keys = params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|sorted| &mut sorted.expr));
-        keys.filter(|key| varies(key)).for_each(|key| *key = own.shared_column(std::mem::take(key)));
-        name.restore(Expr::WindowFunction(function))
-    });
-    let functions: Vec<Expr> = functions.collect();
-    own.above(window.input)?.window(functions)?.project(columns)?.build()
-}
-
-fn columns_of(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().columns().into_iter().map(Expr::Column).collect()
-}
-
-/// Whether coalesce has such a value before its last: each but that is asked for once to know whether it is NULL, and once more.
-fn asks_twice(expr: &Expr) -> bool {
-    expr.exists(|expr| Ok(first_of_coalesce(expr).is_some_and(|first| first.iter().any(varies)))).unwrap_or(false)
-}
-
-fn first_of_coalesce(expr: &Expr) -> Option<&[Expr]> {
-    match expr {
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == "coalesce" => Some(args.split_last()?.1),
-        _ => None,
+/// Whether no select list stands above the node that holds a plan's values.
+fn ends_held(plan: &LogicalPlan) -> bool {
+    match plan.inputs().as_slice() {
+        _ if matches!(plan, LogicalPlan::Projection(_)) => false,
+        inputs => is_once(plan) || inputs.iter().any(|input| ends_held(input)),
     }
 }
 
-/// Columns for values of a node, to be computed below it.
-#[derive(Default)]
-struct Own {
-    exprs: Vec<Expr>,
+fn by_columns(mut sort: Sort) -> Result<LogicalPlan> {
+    let (columns, mut own) = (columns_of(sort.input.schema()), NAMED.below(sort.input));
+    for sorted in &mut sort.expr {
+        sorted.expr = own.settled(std::mem::take(&mut sorted.expr), &None)?;
+    }
+    own.rows()?.sort_with_limit(sort.expr, sort.fetch)?.project(columns)?.build()
 }
 
-impl Own {
-    fn column(&mut self, expr: Expr) -> Expr {
-        let name = format!("{NAMED}{}", self.exprs.len());
-        self.exprs.push(expr.alias(name.as_str()));
-        Expr::Column(Column::new_unqualified(name))
-    }
-
-    /// One for all that read alike.
-    fn shared_column(&mut self, expr: Expr) -> Expr {
-        match self.exprs.iter().find(|own| matches!(own, Expr::Alias(own) if *own.expr == expr)) {
-            Some(Expr::Alias(own)) => Expr::Column(Column::new_unqualified(&own.name)),
-            _ => self.column(expr),
-        }
-    }
-
-    /// The expression with columns for what it would be asked for twice.
-    fn read(&mut self, expr: Expr) -> Result<Expr> {
-        let read = expr.transform_up(|expr| {
-            if !first_of_coalesce(&expr).is_some_and(|first| first.iter().any(varies)) {
-                return Ok(Transformed::no(expr));
-            }
-            let Expr::ScalarFunction(ScalarFunction { func, mut args }) = expr else { return Ok(Transformed::no(expr)) };
-            let last = args.len() - 1;
-            for arg in args[..last].iter_mut().filter(|arg| varies(arg)) {
-                *arg = self.column(std::mem::take(arg));
-            }
-            Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, args })))
-        })?;
-        Ok(read.data)
-    }
-
-    /// What is above a plan that has these columns besides.
-    fn above(self, input: Arc<LogicalPlan>) -> Result<LogicalPlanBuilder> {
-        let names = (0..self.exprs.len()).map(|number| Column::new_unqualified(format!("{NAMED}{number}"))).collect();
-        let columns = columns_of(&input);
-        let plan = LogicalPlanBuilder::from(Arc::unwrap_or_clone(input)).project(columns.into_iter().chain(self.exprs))?.build()?;
-        Ok(LogicalPlanBuilder::from(once(plan, names)))
+/// Of coalesce each but the last is asked whether it is NULL, and once more. The others may become a CASE, too: `comparison_keys`.
+fn asked_twice(expr: &Expr) -> &[Expr] {
+    let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return &[] };
+    match (func.name(), args.split_last()) {
+        ("coalesce", Some((_, first))) => first,
+        ("nullif" | "greatest" | "least", _) => args,
+        _ => &[],
     }
 }
 

@@ -15,8 +15,8 @@ use quire_walk::PlanWalk;
 use crate::SqlError;
 use crate::planner::calendar_frames;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::time_zone_casts::DAY_MICROS;
 use crate::syntax::window_frames::QUOTED;
+use crate::values::DAY_MICROS;
 use crate::values::Home;
 
 /// 200,000 years, which leaves 60,000 for a distance.

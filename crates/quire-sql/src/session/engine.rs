@@ -31,7 +31,7 @@ use crate::base::errors::{client_error, datafusion_error};
 use crate::base::options::{EngineOptions, Login, SessionOptions};
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
 use crate::execution::guarded_operators::Attend;
-use crate::names::user_function::typed_argument;
+use crate::names::typed_arguments::typed_argument;
 use crate::planner::catalog_provider::{Database, Databases};
 use crate::planner::composites::Attributes;
 use crate::planner::engine::Engine;

@@ -15,7 +15,7 @@ use crate::base::result::WireType;
 use crate::dml::modifying_ctes::Outline;
 use crate::names::functions::{Given, choose, is_polymorphic, value_type};
 use crate::names::reg_casts::is_oid;
-use crate::names::user_function::ARGUMENT;
+use crate::names::typed_arguments::ARGUMENT;
 use crate::planner::wire_type::wire_type;
 use crate::planner::{parameter_fields, query};
 use crate::postgres::signatures;

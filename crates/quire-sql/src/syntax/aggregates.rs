@@ -1,16 +1,19 @@
 //! Aggregates that are rewritten as a function over the result of `array_agg`.
 
+use std::ops::ControlFlow;
+
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments,
     Ident, ObjectName, OrderByExpr, OrderByOptions, SelectItem, Value,
 };
-use quire_functions::functions;
-use quire_types::SqlType;
+use quire_functions::functions::{self, JSON_MEMBER};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::postgres::builtin_functions;
 use crate::syntax::ast;
-use crate::syntax::casts::{type_number, typed_cast};
+use crate::syntax::casts::type_number;
+use crate::syntax::column_names::{column_name, is_column};
 use crate::syntax::expressions::text_literal;
 use crate::syntax::hypothetical::{self, HYPOTHETICAL};
 use crate::syntax::identifiers::fold;
@@ -24,6 +27,15 @@ const WINDOW_ONLY: [&str; 11] =
 const ORDERED: [&str; 3] = ["percentile_cont", "percentile_disc", "mode"];
 const GATHERED: [&str; 7] =
     ["json_agg", "json_object_agg", "jsonb_agg", "jsonb_object_agg", "string_agg", "range_agg", "range_intersect_agg"];
+
+/// What makes JSON of a row for each of these, and the result of all that. Members are one list: two would not have the same rows if FILTER or
+/// ORDER BY differed from call to call.
+const OF_JSON: [(&str, &str, &str); 4] = [
+    ("json_agg", "quire_json_item", "quire_json_list"),
+    ("jsonb_agg", "to_jsonb", "quire_jsonb_list"),
+    ("json_object_agg", JSON_MEMBER, "quire_json_object"),
+    ("jsonb_object_agg", JSON_MEMBER, "quire_jsonb_object"),
+];
 
 /// Whether an aggregate of that name is none of the planner's.
 pub(crate) fn is_in_disguise(name: &str) -> bool {
@@ -90,29 +102,26 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
         }
     }
     without_constant_order(call);
-    if ["array_agg", "string_agg", "json_agg"].contains(&name.as_str()) {
+    if ["array_agg", "string_agg"].contains(&name.as_str()) {
         order_distinct(call);
     }
     if ORDERED.contains(&name.as_str()) && !call.within_group.is_empty() {
         *expr = ordered(call, &name)?;
-    } else if name == "json_agg" {
-        let list = if take_distinct(call) { "quire_json_distinct" } else { "quire_json_list" };
-        let values = gathering(call, 0, |value| ast::call("quire_json_item", vec![value]))?;
-        *expr = ast::call(list, values);
-    } else if name == "json_object_agg" {
-        let object = if sorted_pairs(call) { "quire_json_distinct_object" } else { "quire_json_object" };
-        *expr = ast::call(object, members(call, "to_json")?);
-    } else if name == "jsonb_agg" {
-        let list = without_distinct(call).map_or("quire_jsonb_list", distinct_list);
-        let values = gathering(call, 0, |value| ast::call("to_jsonb", vec![value]))?;
-        *expr = ast::call(list, values);
-    } else if name == "jsonb_object_agg" {
-        // Of the values of a key the last one stays.
-        sorted_pairs(call);
-        *expr = ast::call("quire_jsonb_object", members(call, "to_jsonb")?);
+    } else if let Some((_, item, whole)) = OF_JSON.iter().find(|(known, ..)| *known == name) {
+        order_by_arguments(call)?;
+        let values = match *item {
+            JSON_MEMBER => {
+                let key = argument(call, 0)?.clone();
+                gathering(call, 1, |value| ast::call(item, vec![key, value]))?
+            }
+            _ => gathering(call, 0, |value| ast::call(item, vec![value]))?,
+        };
+        *expr = ast::call(whole, values);
     } else if ["range_agg", "range_intersect_agg"].contains(&name.as_str()) {
         // What is there twice changes nothing.
-        without_distinct(call);
+        if let FunctionArguments::List(list) = &mut call.args {
+            list.duplicate_treatment = None;
+        }
         *expr = ast::call(&format!("quire_{name}"), gathering(call, 0, |value| value)?);
     } else if name == "string_agg"
         && let Some(joined) = in_order(call)?
@@ -143,36 +152,34 @@ fn has_order(list: &FunctionArgumentList) -> bool {
     list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)))
 }
 
-/// Lets `json_agg(DISTINCT x)` gather all values in their order, and tells whether it was DISTINCT. The planner sorts distinct values by
-/// nothing but themselves, and they are texts by then.
-fn take_distinct(call: &mut Function) -> bool {
-    let FunctionArguments::List(list) = &mut call.args else { return false };
-    list.duplicate_treatment.take() == Some(DuplicateTreatment::Distinct)
-}
-
-/// The members of `json_object_agg(k, v)`, in one list: two would not have the same rows if FILTER or ORDER BY differed from call to call.
-fn members(call: &Function, to_json: &str) -> Result<Vec<Expr>, SqlError> {
-    let key = argument(call, 0)?.clone();
-    gathering(call, 1, |value| {
-        let value = ast::call("coalesce", vec![typed_cast(ast::call(to_json, vec![value]), SqlType::Text), text_literal("null")]);
-        ast::call("quire_json_member", vec![key, value])
-    })
-}
-
-/// Lets `json_object_agg(DISTINCT k, v)` gather all pairs in their order, and tells whether it was DISTINCT.
-fn sorted_pairs(call: &mut Function) -> bool {
-    let is_distinct = take_distinct(call);
-    let (FunctionArguments::List(list), true) = (&mut call.args, is_distinct) else { return false };
-    let mut order = take_order(list);
-    for argument in &list.args {
-        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument
-            && !matches!(value, Expr::Value(_))
-        {
-            order.push(ascending(value));
-        }
+/// `json_agg(DISTINCT x)`: which rows are equal is told by what they are ordered by, since their values are JSON by then. So that is all arguments.
+fn order_by_arguments(call: &mut Function) -> Result<(), SqlError> {
+    let (FunctionArguments::List(list), None) = (&mut call.args, &call.over) else { return Ok(()) };
+    if list.duplicate_treatment != Some(DuplicateTreatment::Distinct) {
+        return Ok(());
     }
+    let mut order = take_order(list);
+    let values = list.args.iter().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
+        _ => None,
+    });
+    let named: Vec<String> = values.clone().flat_map(column_names).collect();
+    if order.iter().flat_map(|key| column_names(&key.expr)).any(|name| !named.contains(&name)) {
+        return Err(SqlError::new("42P10", "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"));
+    }
+    order.extend(values.filter(|value| !matches!(value, Expr::Value(_))).map(ascending));
     list.clauses.extend((!order.is_empty()).then_some(FunctionArgumentClause::OrderBy(order)));
-    true
+    Ok(())
+}
+
+/// Those in an expression, without their relations.
+fn column_names(expr: &Expr) -> Vec<String> {
+    let mut names = vec![];
+    let _: ControlFlow<()> = visit_expressions(expr, |expr| {
+        names.extend(is_column(expr).then(|| column_name(expr)));
+        ControlFlow::Continue(())
+    });
+    names
 }
 
 fn take_order(list: &mut FunctionArgumentList) -> Vec<OrderByExpr> {
@@ -182,24 +189,6 @@ fn take_order(list: &mut FunctionArgumentList) -> Vec<OrderByExpr> {
 
 fn ascending(value: &Expr) -> OrderByExpr {
     OrderByExpr { expr: value.clone(), options: OrderByOptions { asc: None, nulls_first: None }, with_fill: None }
-}
-
-/// Lets `jsonb_agg(DISTINCT x)` gather all values: what they are in order by, and which are equal, is for them to say when they are there. Tells
-/// in which direction; with DISTINCT there is no order but that of the values.
-fn without_distinct(call: &mut Function) -> Option<OrderByOptions> {
-    let is_distinct = take_distinct(call);
-    let (FunctionArguments::List(list), true) = (&mut call.args, is_distinct) else { return None };
-    Some(take_order(list).first().map_or(OrderByOptions { asc: None, nulls_first: None }, |by| by.options))
-}
-
-fn distinct_list(order: OrderByOptions) -> &'static str {
-    let descends = order.asc == Some(false);
-    match (descends, order.nulls_first.unwrap_or(descends)) {
-        (false, false) => "quire_jsonb_distinct_asc_nulls_last",
-        (false, true) => "quire_jsonb_distinct_asc_nulls_first",
-        (true, false) => "quire_jsonb_distinct_desc_nulls_last",
-        (true, true) => "quire_jsonb_distinct_desc_nulls_first",
-    }
 }
 
 /// PostgreSQL finds what is there twice by sorting, and gives what is left in that order.

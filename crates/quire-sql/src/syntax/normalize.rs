@@ -84,6 +84,7 @@ impl VisitorMut for Rewriter {
         if self.within > 0 {
             outer_columns::as_computed(query);
         }
+        set_returning::sort_by_places(query);
         sorted_namesakes::tell_apart(query);
         with_ties(query);
         if self.within > 0 {
@@ -441,6 +442,7 @@ fn expression(expr: &mut Expr, is_outermost: bool) -> Result<(), SqlError> {
     row_beside_rows(expr);
     clock_with_precision(expr);
     function_forms::rewrite(expr)?;
+    user_calls::type_arguments(expr);
     aggregates::rewrite(expr)?;
     lead_defaults::with_default(expr);
     match expr {

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident, ObjectName,
-    Query, Select, SelectItem, Spanned, TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins, Value, VisitorMut,
+    OrderByKind, Query, Select, SelectItem, Spanned, TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins, Value, VisitorMut,
 };
 use quire_functions::functions::{AS_JSON, AS_JSONB, GIVEN_ROWS, PART_TEXT};
 use quire_types::SqlType;
@@ -83,6 +83,25 @@ pub(crate) fn gives_rows(expr: &Expr) -> bool {
 pub(crate) fn makes_rows(expr: &Expr) -> bool {
     gives_rows(expr)
         || visit_expressions(expr, |e| if is_unnest(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+}
+
+/// `SELECT unnest(a) … ORDER BY unnest(a)` sorts by the rows that are selected, and makes no others.
+pub(super) fn sort_by_places(query: &mut Query) {
+    let (Some(select), Some(OrderByKind::Expressions(keys))) =
+        (query.body.as_select(), query.order_by.as_mut().map(|order| &mut order.kind))
+    else {
+        return;
+    };
+    for key in keys.iter_mut().filter(|key| makes_rows(&key.expr)) {
+        // Behind a `*` places are not known yet.
+        let mut items = select.projection.iter().map_while(|item| match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+            _ => None,
+        });
+        if let Some(at) = items.position(|item| *item == key.expr) {
+            key.expr = integer(&(at + 1).to_string());
+        }
+    }
 }
 
 /// What says of the rows of a function that they are JSON, which the engine forgets.
@@ -425,15 +444,25 @@ fn arrays_beside(factor: &TableFactor, ordinality: bool) -> Option<TableFactor> 
         None => Ident::with_quote('"', format!("unnest_{}", at + 1)),
     };
     let item = |(at, expr): (usize, Expr)| SelectItem::ExprWithAlias { expr: ast::call("unnest", vec![expr]), alias: name(at) };
+    // Their lengths are asked for, too.
+    let (arrays, from) = if ordinality && arrays.iter().any(may_vary) { as_columns(&arrays) } else { (arrays.clone(), vec![]) };
     let mut lists = arrays.clone();
     if ordinality {
         let lengths = arrays.iter().map(|array| ast::call("cardinality", vec![array.clone()])).collect();
         let most = cast_to(ast::call("greatest", lengths), SqlType::Int8);
         lists.push(ast::call(&format!("{LIST}{SERIES}"), vec![cast_to(integer("1"), SqlType::Int8), most]));
     }
-    let subquery = queries::select(lists.into_iter().enumerate().map(item).collect(), vec![], None);
+    let subquery = queries::select(lists.into_iter().enumerate().map(item).collect(), from, None);
     let alias = TableAlias { columns: vec![], ..alias };
     Some(TableFactor::Derived { lateral: is_lateral, subquery, alias: Some(alias), sample: None })
+}
+
+/// Columns for values, and the relation of one row that has them.
+fn as_columns(values: &[Expr]) -> (Vec<Expr>, Vec<TableWithJoins>) {
+    let name = |at: usize| Ident::with_quote('"', format!("quire:array{at}"));
+    let items = values.iter().enumerate().map(|(at, value)| SelectItem::ExprWithAlias { expr: value.clone(), alias: name(at) });
+    let row = queries::derived(queries::select(items.collect(), vec![], None), Ident::with_quote('"', "quire:arrays"), vec![]);
+    ((0..values.len()).map(|at| Expr::Identifier(name(at))).collect(), vec![row])
 }
 
 /// Functions that are relations to the planner.

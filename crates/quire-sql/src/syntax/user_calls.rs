@@ -11,6 +11,7 @@ use quire_walk::{VisitMut, visit_expressions, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::syntax::identifiers::fold;
+use crate::syntax::type_operators::type_argument;
 
 /// Before the id.
 pub(crate) const PREFIX: &str = quire_optimizer::USER_FUNCTION;
@@ -22,6 +23,16 @@ pub(crate) fn called(name: &ObjectName) -> Option<FunctionId> {
     let ObjectNamePart::Identifier(first) = name.0.first()? else { return None };
     let id = first.value.strip_prefix(PREFIX)?;
     id.strip_suffix(AGGREGATE).unwrap_or(id).parse().ok().map(FunctionId)
+}
+
+/// Gives the integer literals of a call their type. When it runs, `1::bigint` is a literal, too.
+pub(super) fn type_arguments(expr: &mut Expr) {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return };
+    for argument in list.args.iter_mut().filter(|_| called(name).is_some()) {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument {
+            type_argument(argument);
+        }
+    }
 }
 
 /// Writes an aggregate as a function of the lists that `array_agg` makes of its arguments.

@@ -19,6 +19,7 @@ pub(crate) mod read_set_keys;
 pub(crate) mod row_places;
 pub(crate) mod scan_exec;
 pub(crate) mod statistics;
+pub(crate) mod stored_keys;
 mod term_lookup;
 pub(crate) mod unique_key;
 pub(crate) mod usage;

@@ -18,7 +18,7 @@ use crate::base::errors::{outcome_error, scan_error};
 use crate::base::transaction_modes::Modes;
 use crate::table::page_reader::{PageColumns, widen};
 use crate::table::read_set::Reads;
-use crate::table::unique_key::KeyRows;
+use crate::table::stored_keys::KeyRows;
 use crate::transaction::default_privileges::first_rights;
 use crate::transaction::deferred_checks::Deferred;
 use crate::transaction::notifications::Said;

@@ -85,23 +85,24 @@ impl Client {
 
     /// Where the log is now, and its name, for one who knows it up to `known`.
     pub(super) async fn snapshot(&mut self, log: &str, known: Lsn) -> Option<(String, Lsn)> {
-        let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, names_only: false };
-        let part = self.ask(|line| {
-            let request = request.clone();
-            async move { storage(line).snapshot(request).await?.into_inner().message().await }
-        });
-        part.await.flatten().map(|part| (part.log_id, Lsn(part.lsn)))
+        self.first_part(log, known).await.map(|(_, part)| (part.log_id, Lsn(part.lsn)))
     }
 
     /// Where the log is now, and until when it stays there, if that is promised.
     pub(super) async fn leased_snapshot(&mut self, log: &str, known: Lsn) -> Option<(Lsn, Option<Instant>)> {
+        let (asked, part) = self.first_part(log, known).await?;
+        Some((Lsn(part.lsn), (part.lease_us > 0).then(|| asked + Duration::from_micros(part.lease_us.into()))))
+    }
+
+    /// When a snapshot was asked for, and how it begins.
+    async fn first_part(&mut self, log: &str, known: Lsn) -> Option<(Instant, v1::SnapshotReply)> {
         let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, names_only: false };
         let answer = self.ask(|line| {
             let request = request.clone();
             async move { Ok((clock::now(), storage(line).snapshot(request).await?.into_inner().message().await?)) }
         });
         let (asked, part) = answer.await?;
-        part.map(|part| (Lsn(part.lsn), (part.lease_us > 0).then(|| asked + Duration::from_micros(part.lease_us.into()))))
+        Some((asked, part?))
     }
 
     /// What the log remembers of a transaction.
