@@ -1,6 +1,7 @@
 //! Statements with long lists, joins without a key, and a catalog with many tables: they take time in proportion to their length.
 
 use std::fmt::Write;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::Quire;
@@ -135,6 +136,26 @@ async fn catalogs_of_many_tables_are_read_at_once() -> Result<()> {
         let found = client.query(sql, &[]).await?.len();
         ensure!(found == rows, "{found} rows, not {rows}: {sql}");
     }
+    quire.stop().await
+}
+
+#[tokio::test]
+async fn the_time_to_parse_a_text_counts_for_its_first_statement() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    // The last statement is only parsed. It would be an error of another kind.
+    let rest = format!("INSERT INTO nowhere VALUES {}", list(400_000, |number| format!("({number}, 1)")));
+    let mut parsing = Duration::MAX;
+    for _ in 0..2 {
+        let began = Instant::now();
+        ensure!(client.batch_execute(&format!("SELECT 1 / 0; {rest}")).await.is_err());
+        parsing = parsing.min(began.elapsed());
+    }
+    // Enough for the first statement alone.
+    let sleep = parsing * 2;
+    client.batch_execute(&format!("SET statement_timeout = {}", (sleep + parsing / 4).as_millis())).await?;
+    let error = client.batch_execute(&format!("SELECT pg_sleep({}); {rest}", sleep.as_secs_f64())).await.err().context("it is stopped")?;
+    ensure!(error.code() == Some(&SqlState::QUERY_CANCELED), "{error:?}");
     quire.stop().await
 }
 

@@ -5,7 +5,7 @@
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::logical_expr::expr::Sort as SortKey;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison, Sort as SortKey};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Distinct, DistinctOn, Expr, LogicalPlan, Window, WindowFunctionDefinition};
 use quire_functions::functions::{ENUM_PLACES, INTERVAL_ADDEND, JSON_GATHERED, OF_REALS};
@@ -16,10 +16,13 @@ use crate::planner::own_columns::{Maker, OwnColumns, columns_of};
 
 const OPERANDS: Maker = Maker { name: "quire:operand", asked_twice: |_| &[], holds: false };
 
-/// What IN looks for is compared with each of the subquery's rows.
+/// What IN, ANY and ALL look for is compared with each of the subquery's rows.
 const SOUGHT: Maker = Maker {
     name: "quire:sought",
-    asked_twice: |expr| if let Expr::InSubquery(within) = expr { std::slice::from_ref(&within.expr) } else { &[] },
+    asked_twice: |expr| match expr {
+        Expr::InSubquery(InSubquery { expr, .. }) | Expr::SetComparison(SetComparison { expr, .. }) => std::slice::from_ref(expr),
+        _ => &[],
+    },
     holds: false,
 };
 

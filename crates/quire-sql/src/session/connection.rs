@@ -1,11 +1,12 @@
 //! A connection: its state, and what its client can ask of it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quire_kit::threads;
+use quire_kit::{clock, threads};
 use tokio::sync::oneshot;
 
 use crate::SqlError;
@@ -56,6 +57,8 @@ pub struct Session {
     /// The text of the statement under way, for the positions in errors.
     pub(crate) source: SourceText,
     shapes: LastShapes,
+    /// How long the last text took to parse, until its first statement begins.
+    parsed_in: Duration,
     pub(super) cancel: CancelHandle,
     /// What others see of it.
     pub(crate) listed: Entered,
@@ -103,6 +106,7 @@ impl Session {
             advisory_locks: AdvisoryLocks::default(),
             source: SourceText::default(),
             shapes: LastShapes::default(),
+            parsed_in: Duration::ZERO,
             cancel,
             listed,
             temp: TempObjects::default(),
@@ -178,14 +182,16 @@ impl Session {
         let sql = cut.map_or(sql, |(text, _)| text.into());
         let database = self.statement.cell.database();
         let own = self.statement.engine.client.known_view().map(|view| OwnDatabase::of(&view.catalog, database));
+        self.parsed_in = Duration::ZERO;
         async move {
             let parsed = match is_short(&sql) {
                 true => parse::split_in(&sql.into(), own.as_ref()),
                 false => {
-                    let lifetime = Lifetime::new(self.cancel.renew(), self.statement.in_force().statement_timeout);
+                    let (lifetime, began) = (self.lifetime(), clock::now());
                     let pool = self.statement.engine.memory();
                     let parse = async move { parse::split_in(&SourceText::reserved(sql, &pool)?, own.as_ref()) };
-                    lifetime.run(async { threads::apart("parse", parse).await }).await
+                    let parsed = lifetime.run(async { threads::apart("parse", parse).await }).await;
+                    parsed.inspect(|_| self.parsed_in = clock::since(began))
                 }
             };
             if parsed.is_err() {
@@ -194,6 +200,12 @@ impl Session {
             parsed
         }
         .boxed()
+    }
+
+    /// That of what begins now. To parse a text has been part of its first statement's time.
+    fn lifetime(&mut self) -> Lifetime {
+        let spent = std::mem::take(&mut self.parsed_in);
+        Lifetime::new(self.cancel.renew(), self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
     }
 
     /// Analyses a statement that will have that name; `parameters` are the types the client fixed (`None`: to be inferred).
@@ -209,7 +221,7 @@ impl Session {
             }
             self.source = statement.source.clone();
             self.listed.runs(&self.source, open_sessions::now(), !matches!(self.block, Block::None));
-            let lifetime = Lifetime::new(self.cancel.renew(), self.statement.in_force().statement_timeout);
+            let lifetime = self.lifetime();
             let prepared = lifetime.run(Box::pin(self.analyse(name, statement, parameters))).await;
             if prepared.is_err() {
                 self.fail();
@@ -271,7 +283,7 @@ impl Session {
         self.source = source;
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));
-        let lifetime = Lifetime::new(self.cancel.renew(), self.statement.in_force().statement_timeout);
+        let lifetime = self.lifetime();
         let has_locks = self.advisory_locks.are_held();
         let work = match job {
             job if has_locks => self.guarded_by_locks(job).boxed(),
