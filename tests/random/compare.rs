@@ -157,12 +157,13 @@ const FLOATS: [u32; 2] = [700, 701];
 const NUMERIC: u32 = 1700;
 const INTERVAL: u32 = 1186;
 
-/// `1 day` and `24:00:00` are equal: either may stand for a group, be the least, or come first.
-fn one_spelling<'a>(value: &'a str, column: &Column) -> &'a str {
-    match (column.oid, value) {
-        (INTERVAL, "24:00:00") => "1 day",
-        (INTERVAL, "-24:00:00") => "-1 days",
-        _ => value,
+/// `1 day` and `24:00:00` are equal: either may stand for a group, be the least, or come first. Likewise behind months.
+fn one_spelling(value: &str, column: &Column) -> String {
+    let (before, time) = value.split_at(value.rfind(' ').map_or(0, |blank| blank + 1));
+    match (column.oid, time) {
+        (INTERVAL, "24:00:00") => format!("{before}1 day"),
+        (INTERVAL, "-24:00:00") => format!("{before}-1 days"),
+        _ => value.into(),
     }
 }
 
@@ -171,7 +172,7 @@ fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
     let value = value.as_ref()?;
     Some(match value.parse::<f64>() {
         Ok(number) if FLOATS.contains(&column.oid) || column.oid == NUMERIC => format!("{:.6e}", number + 0.0),
-        _ => one_spelling(value, column).into(),
+        _ => one_spelling(value, column),
     })
 }
 

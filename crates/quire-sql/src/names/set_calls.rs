@@ -38,9 +38,10 @@ struct Calls<'c> {
 }
 
 impl Calls<'_> {
-    /// A text that is kept has the `unnest`; `(f()).*` is written out with its type.
-    fn makes_rows(expr: &Expr) -> bool {
-        is_unnest(expr) || is_spread(expr)
+    /// A text that is kept has the `unnest`; `(f()).*` is written out with its type; `x = ANY (f())`, which PostgreSQL refuses, takes the list.
+    fn makes_rows(&self, expr: &Expr) -> bool {
+        let takes_list = matches!(expr, Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } if gives_rows(right, self.catalog));
+        takes_list || is_unnest(expr) || is_spread(expr)
     }
 }
 
@@ -55,7 +56,7 @@ impl VisitorMut for Calls<'_> {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             });
-            if has_call.is_break() && !Calls::makes_rows(expr) {
+            if has_call.is_break() && !self.makes_rows(expr) {
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', column_name(expr)) };
             }
         }
@@ -68,12 +69,12 @@ impl VisitorMut for Calls<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        self.within += usize::from(Calls::makes_rows(expr));
+        self.within += usize::from(self.makes_rows(expr));
         ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        self.within -= usize::from(Calls::makes_rows(expr));
+        self.within -= usize::from(self.makes_rows(expr));
         if self.within == 0 {
             unnest(expr, self.catalog);
         }
