@@ -159,6 +159,24 @@ async fn the_time_to_parse_a_text_counts_for_its_first_statement() -> Result<()>
     quire.stop().await
 }
 
+#[tokio::test]
+async fn many_volatile_operands_that_are_held_back_are_planned_in_time() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE FUNCTION f(x int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN x; END'").await?;
+    client.batch_execute(PATIENCE).await?;
+    let joined = |part: fn(usize) -> String, between| (1..=200).map(part).collect::<Vec<_>>().join(between);
+    for value in [
+        format!("CASE {} END", joined(|at| format!("WHEN f(i) = {at} THEN coalesce(f(i), -i)"), " ")),
+        format!("coalesce({}, i)", joined(|_| "f(nullif(i, i))".into(), ", ")),
+        format!("CASE WHEN {} THEN i END", joined(|at| format!("coalesce(f(i), -i) = {at}"), " OR ")),
+    ] {
+        let sum: i64 = client.query_one(&format!("SELECT sum({value}) FROM generate_series(1, 20) AS s(i)"), &[]).await?.get(0);
+        ensure!(sum == 210, "{sum} of {}", &value[..40]);
+    }
+    quire.stop().await
+}
+
 /// Each would try some ten billion pairs, or plan a run for each row.
 #[tokio::test]
 async fn ranges_arrays_and_alternatives_are_looked_up() -> Result<()> {

@@ -19,7 +19,7 @@ use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, when,
 };
 use quire_functions::functions::{as_document, cast_scalar, cast_udf, compared_key, sql_error};
-use quire_optimizer::{contains_node, has_expression};
+use quire_optimizer::{contains_node, has_expression, varies};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
@@ -162,6 +162,14 @@ pub(super) fn by_key(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>>
             }
             None => Transformed::no(Expr::Case(Case { expr: Some(operand), when_then_expr, else_expr })),
         },
+        // These know the keys of documents themselves, and ask each argument once.
+        Expr::ScalarFunction(call)
+            if matches!(call.name(), "nullif" | "greatest" | "least")
+                && call.args.iter().any(varies)
+                && common_type(&call.args, schema).is_some_and(SqlType::has_keys) =>
+        {
+            Transformed::no(Expr::ScalarFunction(call))
+        }
         Expr::ScalarFunction(call)
             if call.name() == "nullif"
                 && let Some(ty) = common_type(&call.args, schema) =>

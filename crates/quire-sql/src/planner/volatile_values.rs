@@ -182,17 +182,19 @@ fn ends_held(plan: &LogicalPlan) -> bool {
 fn by_columns(mut sort: Sort) -> Result<LogicalPlan> {
     let (columns, mut own) = (columns_of(sort.input.schema()), NAMED.below(sort.input));
     for sorted in &mut sort.expr {
-        sorted.expr = own.settled(std::mem::take(&mut sorted.expr), &None)?;
+        sorted.expr = own.settled(std::mem::take(&mut sorted.expr))?;
     }
     own.rows()?.sort_with_limit(sort.expr, sort.fetch)?.project(columns)?.build()
 }
 
-/// Of coalesce each but the last is asked whether it is NULL, and once more. The others may become a CASE, too: `comparison_keys`.
+/// Of coalesce each but the last is asked whether it is NULL, and once more; unless only columns and constants follow the first.
 fn asked_twice(expr: &Expr) -> &[Expr] {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return &[] };
-    match (func.name(), args.split_last()) {
-        ("coalesce", Some((_, first))) => first,
-        ("nullif" | "greatest" | "least", _) => args,
+    let is_at_hand = |arg: &Expr| {
+        matches!(arg, Expr::Column(_) | Expr::Literal(..)) || matches!(arg, Expr::Cast(cast) if cast.expr.as_literal().is_some())
+    };
+    match args.split_last() {
+        Some((_, first)) if func.name() == "coalesce" && !args[1..].iter().all(is_at_hand) => first,
         _ => &[],
     }
 }
