@@ -1,6 +1,7 @@
 //! `array_agg(DISTINCT x)` and `sum(DISTINCT x)` of values that may be equal with different bytes: one of these is taken, as it is written.
 //!
-//! DataFusion goes by the bytes, also for their order. `count` is given keys instead, by the pass of each type.
+//! DataFusion goes by the bytes, also for their order. `count` is given keys instead, by the pass of each type. Rows are told apart
+//! by the keys of their order.
 
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, FieldRef};

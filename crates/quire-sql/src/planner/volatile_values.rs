@@ -2,7 +2,7 @@
 //!
 //! Some of DataFusion's rules replace a column by the expression behind it. A node above each projection or grouping with volatile
 //! expressions stops them ([`quire_optimizer::once`]). Where the query has no name for the value, as in `ORDER BY random()` and
-//! `coalesce(random(), 0)`, it gets a column of its own: a sort asks its input for what it still needs, and coalesce is planned as a CASE
+//! `coalesce(f(x), -x)`, it gets a column of its own: a sort asks its input for what it still needs, and coalesce is planned as a CASE
 //! that evaluates its argument twice. Operands of groups and windows [have columns already](super::volatile_operands).
 //!
 //! Volatile values that are selected but not sorted by are computed after the sort: `SELECT nextval('s'), name … ORDER BY name` numbers the
