@@ -118,7 +118,7 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<SqlError> {
         self.relations.push(outer_columns::relations(select));
-        ControlFlow::Continue(())
+        outer_values::refuse_in_where(select).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<SqlError> {

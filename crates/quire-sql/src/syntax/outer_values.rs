@@ -8,10 +8,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, Visitor, VisitorMut,
+    Expr, Function, ObjectName, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, Spanned, Visitor, VisitorMut,
 };
 use quire_walk::{Visit, VisitMut};
 
+use crate::SqlError;
 use crate::postgres::builtin_functions;
 use crate::syntax::ast::{call, has_subquery};
 use crate::syntax::column_names::{figure, parts};
@@ -81,6 +82,15 @@ pub(super) fn lift_aggregates_in(select: &mut Select) {
     lift(select, vec![]);
 }
 
+/// 42803 for an aggregate of a select in a subquery of its WHERE, where there are no groups yet.
+pub(super) fn refuse_in_where(select: &Select) -> Result<(), SqlError> {
+    let Some(condition) = select.selection.as_ref().filter(|condition| has_subquery(condition)) else { return Ok(()) };
+    let mut walk = Lift { own: relation_names(select), inner: vec![], lifted: 0, given: Given::default() };
+    let ControlFlow::Break(name) = Visit::visit(condition, &mut walk) else { return Ok(()) };
+    let what = if name.to_string().eq_ignore_ascii_case("grouping") { "grouping operations" } else { "aggregate functions" };
+    Err(SqlError::new("42803", format!("{what} are not allowed in WHERE")).at_span(name.span()))
+}
+
 fn lift<'a>(select: &'a mut Select, keys: Vec<&'a mut Expr>) {
     if select.from.is_empty() {
         return;
@@ -107,6 +117,11 @@ struct Lift {
 }
 
 impl Lift {
+    /// A query's order is visited behind its select, and reads the same relations.
+    fn enter(&mut self, query: &Query) {
+        self.inner.push(if let SetExpr::Select(select) = query.body.as_ref() { relation_names(select) } else { vec![] });
+    }
+
     fn is_own_aggregate(&self, expr: &Expr) -> bool {
         if self.inner.is_empty() || !matches!(expr, Expr::Function(call) if is_aggregate(call)) {
             return false;
@@ -120,8 +135,7 @@ impl VisitorMut for Lift {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        // Its order is visited behind its select, and reads the same relations.
-        self.inner.push(if let SetExpr::Select(select) = query.body.as_ref() { relation_names(select) } else { vec![] });
+        self.enter(query);
         ControlFlow::Continue(())
     }
 
@@ -161,6 +175,38 @@ impl VisitorMut for Lift {
             }
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Only looks, and stops at the first.
+impl Visitor for Lift {
+    type Break = ObjectName;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<ObjectName> {
+        self.enter(query);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> ControlFlow<ObjectName> {
+        self.inner.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<ObjectName> {
+        self.inner.push(relation_names(select));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, _: &Select) -> ControlFlow<ObjectName> {
+        self.inner.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<ObjectName> {
+        match expr {
+            Expr::Function(call) if self.is_own_aggregate(expr) => ControlFlow::Break(call.name.clone()),
+            _ => ControlFlow::Continue(()),
+        }
     }
 }
 
