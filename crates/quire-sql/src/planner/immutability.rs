@@ -128,7 +128,8 @@ fn function_is_immutable(name: &str, given: &[Option<&Expr>], type_of: &dyn Fn(&
     // The planner has a few that Postgres does not keep as functions (`coalesce`), and looks into what they are given by itself.
     let Some(known) = FUNCTIONS.get(name) else { return true };
     let so_many: Vec<_> = known.iter().filter(|(types, _)| types.len() == given.len()).collect();
-    if so_many.iter().all(|(_, immutable)| *immutable) && !so_many.is_empty() {
+    // One with defaults, or with any number of arguments, has another number in the catalog.
+    if known.iter().all(|(_, immutable)| *immutable) || so_many.iter().all(|(_, immutable)| *immutable) && !so_many.is_empty() {
         return true;
     }
     // `date(x)` is a cast.
