@@ -172,6 +172,7 @@ files! {
     select_listed_rows,
     select_lists_and_laterals,
     select_long_lists,
+    select_many_arrays,
     select_moving_frames,
     select_name_scopes,
     select_namesakes,

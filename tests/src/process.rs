@@ -207,8 +207,17 @@ impl Process {
 
     /// The memory that it has of its own, in bytes: without the pages of files.
     pub fn resident_bytes(&self) -> Result<u64> {
+        self.status_bytes("RssAnon:")
+    }
+
+    /// The most memory that it has had, with the pages of files.
+    pub fn most_resident_bytes(&self) -> Result<u64> {
+        self.status_bytes("VmHWM:")
+    }
+
+    fn status_bytes(&self, name: &str) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()?))?;
-        let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")).context("no RssAnon")?;
+        let kib = status.lines().find_map(|line| line.strip_prefix(name)?.strip_suffix("kB")).with_context(|| format!("no {name}"))?;
         Ok(kib.trim().parse::<u64>()? << 10)
     }
 

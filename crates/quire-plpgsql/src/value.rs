@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef};
-use quire_types::{SqlType, TypeId};
+use arrow::array::ArrayRef;
+use quire_types::{SqlType, TypeId, bytes_of};
 
 /// What a variable, an argument or a function's result is declared as.
 #[derive(Clone, Debug, PartialEq)]
@@ -144,7 +144,7 @@ impl Value {
             Datum::Null | Datum::Bool(_) | Datum::Int(_) | Datum::Float(_) => 0,
             Datum::Text(text) => text.len(),
             Datum::Row(row) => row.fields.iter().map(|(_, value)| size_of::<Value>() + value.bytes()).sum(),
-            Datum::Other(array) => array.get_array_memory_size(),
+            Datum::Other(array) => size_of_val(array.as_ref()) + bytes_of(array),
         }
     }
 }

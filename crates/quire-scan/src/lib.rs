@@ -42,9 +42,6 @@ mod tabulate;
 
 mod dictionary_filter;
 
-mod compact;
-pub use compact::compact;
-
 mod morsel;
 
 mod document_parts;

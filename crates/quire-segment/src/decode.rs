@@ -19,21 +19,23 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::serialized_reader::SerializedPageReader;
-use quire_types::{ColumnId, SegmentMeta, SqlType, range_column};
+use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, range_column};
 
 use crate::encode::{FORMAT, FORMAT_KEY};
 use crate::members::{MEMBERS_KEY, Member, read};
 use crate::packed::{NarrowNumbers, PART_ROWS, of_dictionary, pack, repeat_enough};
+use crate::strips::{Place, STRIPS_KEY};
 use crate::{SegmentError, interval, lists};
 
 /// A segment's parsed footer: parsed once, used for every page.
 #[derive(Clone, Debug)]
 pub struct Footer {
-    reader: ArrowReaderMetadata,
+    pub(crate) reader: ArrowReaderMetadata,
     /// For columns whose texts all are in a dictionary.
     dictionaries: ArrowReaderMetadata,
     sorted_by: Vec<ColumnId>,
     members: Vec<Member>,
+    directory: Option<Place>,
 }
 
 impl Footer {
@@ -55,7 +57,8 @@ impl Footer {
                 ArrowReaderMetadata::try_new(metadata.clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
             };
             let (reader, dictionaries) = (reader(&in_memory)?, reader(&by_number)?);
-            Ok(Footer { reader, dictionaries, sorted_by: sorted_by(&metadata, segment), members: members(&metadata, segment)? })
+            let directory = said(&metadata, STRIPS_KEY).map(Place::parse).transpose()?;
+            Ok(Footer { reader, dictionaries, sorted_by: sorted_by(&metadata, segment), members: members(&metadata, segment)?, directory })
         };
         guarded("footer", parse)
     }
@@ -69,6 +72,11 @@ impl Footer {
     /// What the segment has of its documents in columns of their own.
     pub fn members(&self) -> &[Member] {
         &self.members
+    }
+
+    /// How to ask for the segment's [`crate::Directory`], if it has strips.
+    pub fn directory(&self, segment: &SegmentMeta) -> Option<PageRead> {
+        self.directory.map(|place| place.of_directory(segment))
     }
 }
 
@@ -281,18 +289,18 @@ impl Chunk<'_> {
 }
 
 /// What the file has, as the column's type has it in memory.
-fn in_type(array: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SegmentError> {
+pub(crate) fn in_type(array: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SegmentError> {
     match ty {
         SqlType::Interval => interval::from_bytes(array),
         SqlType::Array(element) => lists::with_items(array, "item", |items| in_type(items, element.ty())),
         SqlType::Range(_) | SqlType::Multirange(_) => Ok(range_column(ty, cast(array, &DataType::LargeBinary)?.as_binary().clone())),
-        ty if *array.data_type() == ty.arrow() => Ok(compact(array.clone())),
-        ty => Ok(compact(cast(array, &ty.arrow())?)),
+        ty if *array.data_type() == ty.arrow() => Ok(without_waste(array.clone())),
+        ty => Ok(without_waste(cast(array, &ty.arrow())?)),
     }
 }
 
 /// Views of short values are inline: the decompressed pages behind them need not be kept.
-fn compact(array: ArrayRef) -> ArrayRef {
+fn without_waste(array: ArrayRef) -> ArrayRef {
     match array.data_type() {
         DataType::Utf8View => {
             let view = array.as_string_view();
@@ -309,7 +317,7 @@ fn compact(array: ArrayRef) -> ArrayRef {
 }
 
 /// The decoder indexes into its input in places; a panic there is an error here.
-fn guarded<T>(what: &str, work: impl FnOnce() -> Result<T, SegmentError>) -> Result<T, SegmentError> {
+pub(crate) fn guarded<T>(what: &str, work: impl FnOnce() -> Result<T, SegmentError>) -> Result<T, SegmentError> {
     catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|_| Err(SegmentError::Inconsistent(format!("the decoder gave up on a malformed {what}"))))
 }

@@ -6,20 +6,23 @@ use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use bytes::Bytes;
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
-use parquet::arrow::arrow_writer::{ArrowWriter, ArrowWriterOptions};
+use parquet::arrow::arrow_writer::{ArrowRowGroupWriterFactory, ArrowWriter, ArrowWriterOptions, compute_leaves};
 use parquet::basic::Compression;
+use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, SortingColumn};
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterVersion};
+use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::ColumnPath;
 use quire_types::{
     ColumnStats, PAGE_BYTES_MAX, PageMeta, ROW_GROUP_ROWS, ROW_ID_COLUMN, ROW_ID_FIELD, RowGroupMeta, RowId, RowIds, SegmentId,
-    SegmentMeta, SqlType, TableDef, Term, page_checksum, range_bytes,
+    SegmentMeta, SqlType, TableDef, Term, list_items, page_checksum, range_bytes,
 };
 
 use crate::bounds::bounds;
 use crate::member_columns::MemberColumns;
 use crate::sketch::{distinct_estimate, sketch};
 use crate::sort::sorted_by;
+use crate::strips::{DirectoryWriter, STRIP_BYTES};
 use crate::{SegmentError, interval, lists};
 
 /// A dictionary pays below this share of distinct values: it makes pages smaller and lets predicates look at few values.
@@ -57,7 +60,7 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
     let mut sketches: Vec<Bytes> =
         rows.columns().iter().zip(&columns).map(|(a, c)| if c.id == ROW_ID_COLUMN { Bytes::new() } else { sketch(a) }).collect();
-    let sorting = sorting_columns(sorted_by(table, rows)?);
+    let sorted_by = sorted_by(table, rows)?;
     let mut repeats: Vec<bool> = rows.columns().iter().zip(&sketches).map(|(array, sketch)| repeats(array, sketch)).collect();
     // Between the table's columns and the row ids.
     let mut members = MemberColumns::of(table, rows);
@@ -67,10 +70,11 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     sketches.splice(at..at, members.members.iter().map(|_| Bytes::new()));
     repeats.splice(at..at, members.repeats.iter().copied());
     let schema = Arc::new(Schema::new(columns.iter().map(FileColumn::field).collect::<Vec<_>>()));
-    let properties = properties(&columns, &repeats, sorting);
+    let properties = properties(&columns, &repeats, sorting_columns(&sorted_by));
     let writer_options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
     let mut out = Vec::with_capacity(rows.get_array_memory_size() / 3);
-    let mut writer = ArrowWriter::try_new_with_options(&mut out, schema.clone(), writer_options)?;
+    let (mut writer, factory) = ArrowWriter::try_new_with_options(&mut out, schema.clone(), writer_options)?.into_serialized_writer()?;
+    let mut directory = DirectoryWriter::default();
     let group_rows = row_group_rows(rows);
     let mut groups = Vec::new();
     for start in (0..rows.num_rows()).step_by(group_rows) {
@@ -81,12 +85,16 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
         let taken = members.take(&slice);
         arrays.splice(at..at, taken.iter().map(|taken| taken.values.clone()));
         pages.splice(at..at, taken.into_iter().map(|taken| (taken.values.null_count(), taken.bounds)));
-        writer.write(&RecordBatch::try_new(schema.clone(), arrays)?)?;
-        writer.flush()?;
+        write_row_group(&mut writer, &factory, &RecordBatch::try_new(schema.clone(), arrays)?, &mut directory)?;
         groups.push((slice.num_rows(), pages));
     }
     if let Some(members) = members.metadata() {
         writer.append_key_value_metadata(members);
+    }
+    writer.flush().map_err(ParquetError::from)?;
+    if let Some((directory, place)) = directory.finish(writer.inner(), writer.flushed_row_groups(), table, rows, &sorted_by)? {
+        writer.write_all(&directory).map_err(ParquetError::from)?;
+        writer.append_key_value_metadata(place);
     }
     let metadata = writer.close()?;
     let bytes = Bytes::from(out);
@@ -115,6 +123,26 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
         row_groups,
     };
     Ok(EncodedSegment { bytes, meta })
+}
+
+fn write_row_group(
+    writer: &mut SerializedFileWriter<&mut Vec<u8>>,
+    factory: &ArrowRowGroupWriterFactory,
+    rows: &RecordBatch,
+    directory: &mut DirectoryWriter,
+) -> Result<(), SegmentError> {
+    let number = writer.flushed_row_groups().len();
+    let mut group = writer.next_row_group()?;
+    for (ordinal, mut column) in factory.create_column_writers(number)?.into_iter().enumerate() {
+        for leaf in compute_leaves(rows.schema_ref().field(ordinal), rows.column(ordinal))? {
+            column.write(&leaf)?;
+        }
+        let mut page = column.close()?;
+        directory.add(number, ordinal, page.close_mut());
+        page.append_to_row_group(&mut group)?;
+    }
+    group.close()?;
+    Ok(())
 }
 
 struct FileColumn {
@@ -156,14 +184,14 @@ fn to_file(array: &ArrayRef) -> Result<ArrayRef, SegmentError> {
 }
 
 /// Ascending, NULLs last, as rows are sorted here; `None` for rows in no order.
-fn sorting_columns(positions: Vec<usize>) -> Option<Vec<SortingColumn>> {
+fn sorting_columns(positions: &[usize]) -> Option<Vec<SortingColumn>> {
     let column = |position: usize| SortingColumn { column_idx: position as i32, descending: false, nulls_first: false };
-    (!positions.is_empty()).then(|| positions.into_iter().map(column).collect())
+    (!positions.is_empty()).then(|| positions.iter().copied().map(column).collect())
 }
 
 /// Whether a column has so few distinct values that a dictionary pays: of arrays their items.
 fn repeats(array: &ArrayRef, sketch_of_column: &Bytes) -> bool {
-    let (sketch, values) = match array.as_list_opt::<i32>().map(lists::items) {
+    let (sketch, values) = match array.as_list_opt::<i32>().map(list_items) {
         Some(items) => (sketch(&items), items.len()),
         None => (sketch_of_column.clone(), array.len()),
     };
@@ -179,9 +207,9 @@ fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<Sort
         .set_compression(Compression::LZ4_RAW)
         .set_max_row_group_row_count(None)
         .set_data_page_row_count_limit(DATA_PAGE_ROWS)
+        .set_data_page_size_limit(STRIP_BYTES)
         .set_write_batch_size(DATA_PAGE_ROWS)
         .set_statistics_enabled(EnabledStatistics::Chunk)
-        .set_offset_index_disabled(true)
         .set_sorting_columns(sorting)
         .set_dictionary_enabled(false);
     for (column, _) in columns.iter().zip(repeats).filter(|(_, repeats)| **repeats) {
@@ -202,7 +230,7 @@ fn row_group_rows(rows: &RecordBatch) -> usize {
 /// Bytes of the values themselves, whatever buffers hold them.
 fn logical_bytes(array: &ArrayRef) -> usize {
     match array.data_type() {
-        DataType::List(_) => logical_bytes(&lists::items(array.as_list())) + 4 * array.len(),
+        DataType::List(_) => logical_bytes(&list_items(array.as_list())) + 4 * array.len(),
         DataType::Utf8View => array.as_string_view().iter().flatten().map(|v| v.len() + 4).sum(),
         DataType::BinaryView => array.as_binary_view().iter().flatten().map(|v| v.len() + 4).sum(),
         DataType::FixedSizeBinary(width) => *width as usize * array.len(),

@@ -27,10 +27,3 @@ pub(crate) fn with_items(
     let field = Arc::new(Field::new(name, items.data_type().clone(), true));
     Ok(Arc::new(ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned())?))
 }
-
-/// The items of all lists, of which a slice has fewer than are behind it.
-pub(crate) fn items(lists: &ListArray) -> ArrayRef {
-    let offsets = lists.value_offsets();
-    let (first, last) = (offsets.first().copied().unwrap_or(0), offsets.last().copied().unwrap_or(0));
-    lists.values().slice(first as usize, (last - first) as usize)
-}

@@ -17,6 +17,8 @@ use quire_types::{
 
 use crate::{EncodeOptions, EncodedSegment, Footer, decode, decode_packed, distinct_estimate, encode, sort_by_clustering, unpack};
 
+mod strips;
+
 fn table(types: &[SqlType]) -> TableDef {
     let columns = types.iter().enumerate().map(|(i, ty)| ColumnDef::new(ColumnId(i as u32 + 10), format!("c{i}"), *ty));
     TableDef {

@@ -37,6 +37,11 @@ pub use figure::Figure;
 
 mod reg;
 pub use reg::Reg;
+mod own_bytes;
+pub use own_bytes::{
+    bytes_of, bytes_of_rows, compact, concatenated, has_views_within, list_items, rows_with_few_buffers, with_few_buffers, with_own_items,
+};
+
 mod range;
 pub use range::{RangeOver, is_range, range_bytes, range_column};
 

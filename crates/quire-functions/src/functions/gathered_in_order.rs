@@ -1,13 +1,13 @@
-//! What `array_agg` and `string_agg` gather with an ORDER BY, and so do percentiles and `json_agg`.
+//! What `array_agg` and `string_agg` gather with an ORDER BY, and so do percentiles and `json_agg`; and what `first_value` keeps of it.
 //!
 //! DataFusion 55.2 keeps each value and each key as an object of its own, which takes twenty times as long as to sort them. Here a group is one
 //! run of bytes, which is also its state: its rows' keys, in a form that sorts, and their values.
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryArray, LargeStringBuilder, ListArray, new_empty_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryArray, LargeStringBuilder, ListArray, UInt32Array, new_empty_array};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::cast;
+use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::row::{RowConverter, SortField};
 use datafusion::common::{Result, ScalarValue};
@@ -27,8 +27,20 @@ pub(super) fn is_ordered(args: &AccumulatorArgs) -> bool {
 
 /// The state of such a call; `None` of any other.
 pub(super) fn state_fields(args: &StateFieldsArgs) -> Option<Vec<FieldRef>> {
-    let field = || vec![Field::new(format!("{}[rows]", args.name), DataType::LargeBinary, true).into()];
-    (!args.is_distinct && !args.ordering_fields.is_empty()).then(field)
+    (!args.is_distinct && !args.ordering_fields.is_empty()).then(|| state_of_rows(args.name))
+}
+
+pub(super) fn state_of_rows(call: &str) -> Vec<FieldRef> {
+    vec![Field::new(format!("{call}[rows]"), DataType::LargeBinary, true).into()]
+}
+
+/// Which rows of a group count.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kept {
+    All,
+    /// One of those with equal keys.
+    Once,
+    First,
 }
 
 /// The rows of groups.
@@ -40,8 +52,7 @@ pub(super) struct InOrder {
     /// The keys come behind so many arguments.
     arguments: usize,
     ignores_nulls: bool,
-    /// Whether one is taken of rows with equal keys.
-    once: bool,
+    kept: Kept,
     /// What stands between texts that are joined; `None` for a list.
     between: Option<String>,
     /// Each row is its key and its value, both behind their lengths.
@@ -51,19 +62,24 @@ pub(super) struct InOrder {
 
 impl InOrder {
     pub(super) fn new(args: &AccumulatorArgs, between: Option<String>) -> Result<InOrder> {
-        InOrder::of(args, between, false)
+        InOrder::of(args, between, Kept::All)
     }
 
     /// Lists with one row for each key.
     pub(super) fn once(args: &AccumulatorArgs) -> Result<InOrder> {
-        InOrder::of(args, None, true)
+        InOrder::of(args, None, Kept::Once)
     }
 
-    fn of(args: &AccumulatorArgs, between: Option<String>, once: bool) -> Result<InOrder> {
+    /// In place of each list, its first value.
+    pub(super) fn first(args: &AccumulatorArgs) -> Result<InOrder> {
+        InOrder::of(args, None, Kept::First)
+    }
+
+    fn of(args: &AccumulatorArgs, between: Option<String>, kept: Kept) -> Result<InOrder> {
         let keys = args.order_bys.iter().map(|key| {
             // The planner turns an aggregate round to use the order that rows have.
             let options = if args.is_reversed { !key.options } else { key.options };
-            let keys = sorted_by(&new_empty_array(&key.expr.data_type(args.schema)?), once)?;
+            let keys = sorted_by(&new_empty_array(&key.expr.data_type(args.schema)?), kept)?;
             Ok(SortField::new_with_options(keys.data_type().clone(), options))
         });
         let value_type = args.expr_fields[0].data_type().clone();
@@ -73,7 +89,7 @@ impl InOrder {
             value_type,
             arguments: args.exprs.len(),
             ignores_nulls: args.ignore_nulls,
-            once,
+            kept,
             between,
             groups: vec![],
             bytes: 0,
@@ -82,11 +98,12 @@ impl InOrder {
 
     /// Gives each row that passes the filter, by its place, with its key and its value.
     fn each_row(&self, given: &[ArrayRef], filter: Option<&BooleanArray>, mut take: impl FnMut(usize, [&[u8]; 2])) -> Result<()> {
-        let keys = given[self.arguments..].iter().map(|keys| sorted_by(keys, self.once)).collect::<Result<Vec<_>>>()?;
+        let keys = given[self.arguments..].iter().map(|keys| sorted_by(keys, self.kept)).collect::<Result<Vec<_>>>()?;
         let (keys, values) = (self.keys.convert_columns(&keys)?, self.values.convert_columns(&given[..1])?);
         let is_ignored = |row: usize| self.ignores_nulls && given[0].is_null(row);
         let passes = |row: &usize| filter.is_none_or(|filter| filter.is_valid(*row) && filter.value(*row)) && !is_ignored(*row);
-        (0..values.num_rows()).filter(passes).for_each(|row| take(row, [keys.row(row).data(), values.row(row).data()]));
+        let key = |row: usize| if given.len() > self.arguments { keys.row(row).data() } else { &[] };
+        (0..values.num_rows()).filter(passes).for_each(|row| take(row, [key(row), values.row(row).data()]));
         Ok(())
     }
 
@@ -103,7 +120,7 @@ impl InOrder {
             cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
             sorted.extend(rows_of(group));
             sorted.sort_by_key(|[key, _]| *key);
-            if self.once {
+            if self.kept == Kept::Once {
                 sorted.dedup_by_key(|[key, _]| *key);
             }
             lengths.push(sorted.len());
@@ -118,11 +135,17 @@ impl InOrder {
 }
 
 /// Keys that are to be told equal have one spelling.
-fn sorted_by(keys: &ArrayRef, once: bool) -> Result<ArrayRef> {
-    if once { as_compared(keys) } else { Ok(keys.clone()) }
+fn sorted_by(keys: &ArrayRef, kept: Kept) -> Result<ArrayRef> {
+    if kept == Kept::Once { as_compared(keys) } else { Ok(keys.clone()) }
 }
 
-fn write(group: &mut Vec<u8>, row: [&[u8]; 2]) {
+fn write(group: &mut Vec<u8>, row: [&[u8]; 2], kept: Kept) {
+    if kept == Kept::First {
+        if rows_of(group).next().is_some_and(|[key, _]| key <= row[0]) {
+            return;
+        }
+        group.clear();
+    }
     for part in row {
         // A value has at most a gigabyte.
         group.extend_from_slice(&(part.len() as u32).to_le_bytes());
@@ -161,7 +184,7 @@ impl GroupsAccumulator for InOrder {
         let written = self.each_row(given, filter, |at, row| {
             let group = &mut groups[places[at]];
             let before = group.capacity();
-            write(group, row);
+            write(group, row, self.kept);
             more += group.capacity() - before;
         });
         (self.groups, self.bytes) = (groups, self.bytes + more);
@@ -171,6 +194,10 @@ impl GroupsAccumulator for InOrder {
     fn evaluate(&mut self, emit: EmitTo) -> Result<ArrayRef> {
         let groups = self.taken(emit);
         let lists = self.lists(&groups)?;
+        if self.kept == Kept::First {
+            let firsts: UInt32Array = (0..lists.len()).map(|row| lists.is_valid(row).then(|| lists.value_offsets()[row] as u32)).collect();
+            return Ok(take(lists.values(), &firsts, None)?);
+        }
         if let Some(between) = &self.between { joined(&lists, between) } else { Ok(Arc::new(lists)) }
     }
 
@@ -183,7 +210,7 @@ impl GroupsAccumulator for InOrder {
         for (rows, place) in states[0].as_binary::<i64>().iter().zip(places) {
             let group = &mut self.groups[*place];
             self.bytes -= group.capacity();
-            group.extend_from_slice(rows.unwrap_or_default());
+            rows_of(rows.unwrap_or_default()).for_each(|row| write(group, row, self.kept));
             self.bytes += group.capacity();
         }
         Ok(())
@@ -191,7 +218,7 @@ impl GroupsAccumulator for InOrder {
 
     fn convert_to_state(&self, given: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
         let mut groups = vec![vec![]; given[0].len()];
-        self.each_row(given, filter, |at, row| write(&mut groups[at], row))?;
+        self.each_row(given, filter, |at, row| write(&mut groups[at], row, self.kept))?;
         Ok(vec![Arc::new(LargeBinaryArray::from_iter_values(groups))])
     }
 

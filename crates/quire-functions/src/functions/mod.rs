@@ -93,6 +93,9 @@ mod constant_sets;
 pub use constant_sets::with_in_lists;
 mod array_agg;
 pub use array_agg::array_agg_once;
+
+mod first_value;
+pub use first_value::first_value;
 mod array_assignment;
 mod array_joining;
 mod array_making;
@@ -192,7 +195,7 @@ impl Default for Functions {
                 .into_iter()
                 .chain(regression::udafs())
                 .chain(bits::aggregates())
-                .chain([every, array_agg::array_agg(), string_agg::string_agg(), sum().as_ref().clone()])
+                .chain([every, array_agg::array_agg(), string_agg::string_agg(), sum().as_ref().clone(), first_value().as_ref().clone()])
                 .collect(),
         }
     }

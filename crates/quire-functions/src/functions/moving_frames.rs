@@ -16,6 +16,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, ReversedUDAF, SetMonotonicity, Signature};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
+use quire_types::bytes_of;
 
 /// Aggregates that lose nothing when a float leaves.
 const EXACT: [&str; 4] = ["count", "min", "max", "regr_count"];
@@ -240,8 +241,7 @@ impl Accumulator for Recomputed {
     }
 
     fn size(&self) -> usize {
-        let bytes = |array: &ArrayRef| array.to_data().get_slice_memory_size().unwrap_or_default();
-        size_of_val(self) + self.current.size() + self.frame.iter().flatten().map(bytes).sum::<usize>()
+        size_of_val(self) + self.current.size() + self.frame.iter().flatten().map(bytes_of).sum::<usize>()
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {

@@ -4,12 +4,11 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
-use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
-use quire_types::SqlType;
+use quire_types::{SqlType, concatenated, has_views_within, with_few_buffers, with_own_items};
 
 use super::call_name::call_name;
 use super::clock::home_of;
@@ -118,13 +117,15 @@ pub(super) fn invoke(
     let rows = if constant { 1 } else { args.number_rows };
     let (home, room) = (home_of(&args.config_options), Room::of(&args.config_options));
     let (fields, returns) = (&args.arg_fields, &args.return_field);
-    let part = |from: usize, rows: usize| {
+    // Arrays and rows are made one by one.
+    let own = if has_views_within(returns.data_type()) { with_few_buffers } else { with_own_items };
+    let part = |from: usize, rows: usize| -> Result<ArrayRef> {
         let argument = |value: &ColumnarValue| match value {
-            ColumnarValue::Array(array) => Ok(array.slice(from, rows)),
+            ColumnarValue::Array(array) => Ok(own(&array.slice(from, rows))?),
             constant => repeated(constant, rows),
         };
         let arrays = args.args.iter().map(argument).collect::<Result<Vec<_>>>()?;
-        run(Call { arrays, fields, returns, rows, zone: home.zone(), home: &home, room: &room })
+        Ok(own(&run(Call { arrays, fields, returns, rows, zone: home.zone(), home: &home, room: &room })?)?)
     };
     let at_once = rows_at_once(&args.args);
     if constant {
@@ -134,7 +135,7 @@ pub(super) fn invoke(
         return part(0, rows).map(ColumnarValue::Array);
     }
     let parts = (0..rows).step_by(at_once).map(|from| part(from, at_once.min(rows - from))).collect::<Result<Vec<_>>>()?;
-    Ok(ColumnarValue::Array(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?))
+    Ok(ColumnarValue::Array(concatenated(&parts)?))
 }
 
 fn rows_at_once(args: &[ColumnarValue]) -> usize {

@@ -263,7 +263,7 @@ struct First {
 impl First {
     fn add(&mut self, value: ScalarValue, more: bool) {
         self.more |= more || self.value.is_some();
-        self.value.get_or_insert(value);
+        self.value.get_or_insert_with(|| value.compacted());
     }
 }
 

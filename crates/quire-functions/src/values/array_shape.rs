@@ -5,10 +5,13 @@
 //! mark. So equal arrays are equal lists, and lists sort by their elements. A plain list that ends like the mark gets a shape and a mark, too: none is taken
 //! for what it is not.
 
-use arrow::array::{Array, ArrayRef, ListArray, UInt32Array, make_array, new_empty_array, new_null_array};
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt32Array, make_array, new_empty_array, new_null_array};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
-use arrow::compute::{concat, take};
+use arrow::compute::take;
 use arrow::datatypes::DataType;
+use quire_types::{concatenated, with_few_buffers};
 
 use super::ValueError;
 
@@ -279,21 +282,21 @@ impl Arrays {
         if self.shapes.is_none() && !has_marks(&self.lists) {
             return self.lists;
         }
+        let lists = with_few_buffers(&(Arc::new(self.lists.clone()) as ArrayRef)).expect("they are lists");
         let (mut parts, mut lengths) = (vec![], vec![]);
         for row in 0..self.lists.len() {
             if self.lists.is_null(row) {
                 lengths.push(0);
                 continue;
             }
-            let items = self.lists.value(row);
+            let items = lists.as_list::<i32>().value(row);
             let after = self.shape(row).after(&items);
             lengths.push(items.len() + after.as_ref().map_or(0, |after| after.len()));
             parts.push(items);
             parts.extend(after);
         }
-        let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
         let items =
-            if parts.is_empty() { new_empty_array(&self.lists.value_type()) } else { concat(&parts).expect("they are of one type") };
+            if parts.is_empty() { new_empty_array(&self.lists.value_type()) } else { concatenated(&parts).expect("they are of one type") };
         listed(&self.lists, lengths, items)
     }
 }

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::{BatchCoalescer, concat_batches};
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -12,6 +11,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use futures::StreamExt;
+use quire_types::bytes_of_rows;
 
 use super::EqualBy;
 use super::plan::PlannedTerm;
@@ -146,7 +146,7 @@ impl Steps {
             batch = seen.new_rows(&self.schema, batch)?;
         }
         if batch.num_rows() > 0 {
-            self.given_bytes += bytes(&batch);
+            self.given_bytes += bytes_of_rows(&batch);
             self.given.push(batch.clone());
             self.count_memory()?;
         }
@@ -165,7 +165,7 @@ impl Steps {
         let rows: usize = given.iter().map(RecordBatch::num_rows).sum();
         if given.len() > 1 && rows < given.len() * SMALL_BATCH_ROWS {
             given = vec![concat_batches(&self.schema, &given)?];
-            self.read_bytes = bytes(&given[0]);
+            self.read_bytes = bytes_of_rows(&given[0]);
         }
         self.count_memory()?;
         Ok(given)
@@ -196,13 +196,4 @@ impl Term {
             Term::Planned(term) => term.next().await,
         }
     }
-}
-
-/// What a batch holds. Its texts may be in buffers that it shares with the table that they come from, and these count there.
-fn bytes(batch: &RecordBatch) -> usize {
-    let column = |column: &ArrayRef| match column.data_type() {
-        DataType::Utf8View => column.len() * size_of::<u128>() + column.as_string_view().total_buffer_bytes_used(),
-        _ => column.get_array_memory_size(),
-    };
-    batch.columns().iter().map(column).sum()
 }

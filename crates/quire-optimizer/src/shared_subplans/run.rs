@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray};
-use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::{DataFusionError, Result};
@@ -13,6 +11,7 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
 use datafusion::physical_plan::{ExecutionPlan, SpillManager};
 use futures::StreamExt;
 use parking_lot::Mutex;
+use quire_types::bytes_of_rows;
 use tokio::sync::watch;
 
 use super::batches::{Batches, Kept};
@@ -120,7 +119,7 @@ impl Partition {
         if batch.num_rows() == 0 {
             return Ok(());
         }
-        let bytes = bytes_of(&batch)?;
+        let bytes = bytes_of_rows(&batch);
         if self.memory.try_grow(bytes).is_ok() {
             self.change(|batches| batches.push(Kept::Memory { batch, bytes }));
             return Ok(());
@@ -142,21 +141,6 @@ impl Drop for Ended {
         let error = DataFusionError::Execution("a shared part of the plan ended early".into());
         self.0.batches.send_modify(|batches| batches.finish(Err(error)));
     }
-}
-
-/// What a batch alone needs. An aggregate gives slices of one large batch: each counts for its own rows.
-fn bytes_of(batch: &RecordBatch) -> Result<usize> {
-    let mut bytes = 0;
-    for column in batch.columns() {
-        bytes += column.to_data().get_slice_memory_size()?;
-        // That counts views, but not the text they point to.
-        bytes += match column.data_type() {
-            DataType::Utf8View => column.as_string_view().total_buffer_bytes_used(),
-            DataType::BinaryView => column.as_binary_view().total_buffer_bytes_used(),
-            _ => 0,
-        };
-    }
-    Ok(bytes)
 }
 
 /// A consumer's way through one partition. It leaves when dropped.

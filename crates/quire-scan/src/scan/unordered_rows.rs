@@ -10,9 +10,10 @@ use arrow::buffer::MutableBuffer;
 use arrow::compute::{concat_batches, filter_record_batch, take_record_batch};
 use arrow::error::ArrowError;
 use arrow::record_batch::RecordBatch;
+use quire_types::compact;
 
+use crate::ScanError;
 use crate::morsel::Keys;
-use crate::{ScanError, compact};
 
 /// The strays of one stream that have been read and not given.
 pub(super) struct Strays {

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, AsArray};
 use arrow::compute::concat_batches;
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::StorageClient;
 use quire_kit::task;
 use quire_scan::OWN_SEGMENT_ROWS;
-use quire_types::{ConstraintDef, Lsn, RowId, RowIds, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableView, range_bytes};
+use quire_types::{ConstraintDef, Lsn, RowId, RowIds, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
 
 use crate::base::builtin::TEMP_SCHEMA;
@@ -44,18 +44,6 @@ pub(crate) struct Checks {
     pub(crate) domains: Vec<(usize, DomainChecks)>,
     /// Of a partition: where its rows have to belong.
     pub(crate) places: Vec<Place>,
-}
-
-/// What rows need by themselves: their buffers may be those of a whole page, or have room for many more.
-fn bytes_of(rows: &RecordBatch) -> usize {
-    let of_column = |column: &ArrayRef| match column.data_type() {
-        DataType::Utf8View => column.as_string_view().total_buffer_bytes_used() + column.len() * 16,
-        DataType::BinaryView => column.as_binary_view().total_buffer_bytes_used() + column.len() * 16,
-        DataType::LargeBinary => column.as_binary::<i64>().iter().flatten().map(|value| value.len() + 8).sum(),
-        DataType::Struct(_) => range_bytes(column).iter().flatten().flatten().map(|value| value.len() + 8).sum(),
-        other => other.primitive_width().unwrap_or(1) * column.len(),
-    };
-    rows.columns().iter().map(of_column).sum()
 }
 
 /// Where rows go and what they are checked against.
@@ -238,7 +226,7 @@ impl TableWriter {
 
     /// Checks and keeps what is left.
     pub(crate) async fn finish(mut self) -> Result<Finished, SqlError> {
-        let bytes = |rows: &[RecordBatch]| rows.iter().map(bytes_of).sum::<usize>();
+        let bytes = |rows: &[RecordBatch]| rows.iter().map(bytes_of_rows).sum::<usize>();
         let small = self.is_temporary()
             || self.waiting_rows + self.write.batch_rows() <= LOG_ROWS_MAX
                 && bytes(&self.waiting) + bytes(&self.write.batches) <= LOG_BYTES_MAX;

@@ -3,7 +3,10 @@
 //! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
 //! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
 
+mod changed_input;
 pub(super) mod condition;
+pub(super) mod copied_arrays;
+mod few_buffers;
 mod few_rows;
 mod long_limits;
 mod once;
@@ -18,8 +21,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DataFusionError, Result, Statistics};
@@ -39,10 +40,12 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, stream};
 use quire_kit::{cancel, clock};
+use quire_types::bytes_of_rows;
 use quire_walk::Walk;
 
 use crate::execution::searching_join;
-use window_rows::{Account, Accounts, CountedExec, Keeps, keys_of_earlier_frames};
+use changed_input::{changed, with_inputs};
+use window_rows::{Account, Accounts, Keeps, counted, keys_of_earlier_frames};
 
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
 const PAUSE_AFTER: Duration = Duration::from_millis(10);
@@ -113,6 +116,7 @@ impl PhysicalOptimizerRule for Attend {
                 || node.is::<SortMergeJoinExec>()
                 || node.is::<UnnestExec>()
                 || node.is::<SortExec>()
+                || few_buffers::are_needed(node.as_ref())
                 || replacement(node.as_ref())?.is_some();
             Ok(if is_attended { Transformed::yes(Arc::new(AttendedExec::new(node, keeps)?)) } else { Transformed::no(node) })
         })
@@ -129,45 +133,54 @@ impl PhysicalOptimizerRule for Attend {
 }
 
 /// What runs for an operator that would give other rows than PostgreSQL's, or do more, by working on batches in several partitions; or that
-/// could not spill.
+/// could not spill, or would make too large a batch.
 fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    Ok(row_by_row::of(operator)?.or(until_enough::of(operator)?).or(union_order::of(operator)).or(long_limits::of(operator)))
-}
-
-/// The bytes of a column's own values: of buffers that it shares with others, its part.
-pub(crate) fn bytes_of(column: &ArrayRef) -> usize {
-    let lengths = |lengths: &mut dyn Iterator<Item = u32>| lengths.map(|length| size_of::<u128>() + length as usize).sum();
-    match column.data_type() {
-        DataType::Utf8View => lengths(&mut column.as_string_view().lengths()),
-        DataType::BinaryView => lengths(&mut column.as_binary_view().lengths()),
-        _ => column.to_data().get_slice_memory_size().unwrap_or_else(|_| column.get_array_memory_size()),
-    }
+    Ok(row_by_row::of(operator)?
+        .or(until_enough::of(operator)?)
+        .or(union_order::of(operator))
+        .or(long_limits::of(operator))
+        .or(copied_arrays::kept_apart(operator)?))
 }
 
 /// An operator, attended to.
 pub(crate) struct AttendedExec {
     /// As it is in the plan.
     operator: Arc<dyn ExecutionPlan>,
-    /// What runs: the same, for a window function over rows that are counted, for a nested loop over a side that is read once. Or its
-    /// [`replacement`], or a join that searches.
+    /// What runs: the same over inputs that are guarded, its [`replacement`], or a join that searches.
     runs: Arc<dyn ExecutionPlan>,
     keeps: Option<(Keeps, Accounts)>,
+    /// Whether its rows pass [`few_buffers`] on their way in and out.
+    has_few_buffers: bool,
 }
 
 impl AttendedExec {
     fn new(operator: Arc<dyn ExecutionPlan>, keeps: Option<Keeps>) -> Result<AttendedExec> {
-        let Some(keeps) = keeps else {
-            let replaced = replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator));
+        let has_few_buffers = few_buffers::are_needed(operator.as_ref());
+        if keeps.is_none() && !has_few_buffers {
+            let replaced =
+                replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator)).or(copied_arrays::in_parts(&operator)?);
             let runs = replaced.map_or_else(|| once::asking_once(operator.clone()), Ok)?;
-            return Ok(AttendedExec { runs, operator, keeps: None });
+            return Ok(AttendedExec { runs, operator, keeps: None, has_few_buffers });
+        }
+        let keeps = keeps.map(|keeps| (keeps, Accounts::default()));
+        let guarded = |input: &Arc<dyn ExecutionPlan>| {
+            let mut input = input.clone();
+            if let Some((_, accounts)) = &keeps {
+                let (accounts, keys) = (accounts.clone(), keys_of_earlier_frames(operator.as_ref()));
+                input = changed(&input, move |partition, rows| match accounts.lock().get(&partition) {
+                    Some(account) => counted(rows, account.clone(), keys.clone()),
+                    None => rows,
+                });
+            }
+            if has_few_buffers { changed(&input, |_, rows| few_buffers::of_rows(rows)) } else { input }
         };
-        let accounts = Accounts::default();
-        let counted = |input: &Arc<dyn ExecutionPlan>| -> Arc<dyn ExecutionPlan> {
-            Arc::new(CountedExec { input: input.clone(), accounts: accounts.clone(), keys: keys_of_earlier_frames(operator.as_ref()) })
-        };
-        let inputs = operator.children().into_iter().map(counted).collect();
-        let runs = operator.clone().replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))?;
-        Ok(AttendedExec { operator, runs, keeps: Some((keeps, accounts)) })
+        let runs = with_inputs(&operator, operator.children().into_iter().map(guarded).collect())?;
+        Ok(AttendedExec { operator, runs, keeps, has_few_buffers })
+    }
+
+    fn rows(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = with_pauses(self.runs.execute(partition, context)?);
+        Ok(if self.has_few_buffers { few_buffers::of_rows(rows) } else { rows })
     }
 
     fn with(&self, operator: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -234,16 +247,16 @@ impl ExecutionPlan for AttendedExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some((keeps, accounts)) = &self.keeps else {
-            let rows = with_pauses(self.runs.execute(partition, context)?);
+            let rows = self.rows(partition, context)?;
             return Ok(if self.operator.is::<CrossJoinExec>() { few_rows::together(rows) } else { rows });
         };
         let found = self.schema().fields().len().saturating_sub(self.children().iter().map(|input| input.schema().fields().len()).sum());
         let reserved = MemoryConsumer::new(format!("{}[{partition}]", self.name())).register(context.memory_pool());
         let account = Arc::new(Account::new(*keeps, found, reserved));
         accounts.lock().insert(partition, account.clone());
-        let rows = with_pauses(self.runs.execute(partition, context)?);
-        let counted = rows.inspect(move |batch| batch.iter().for_each(|batch| account.given(batch)));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), counted)))
+        let rows = self.rows(partition, context)?;
+        let given = rows.inspect(move |batch| batch.iter().for_each(|batch| account.given(batch)));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), given)))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -268,5 +281,5 @@ pub(crate) const VALUES_BYTES_MAX: usize = 64 << 10;
 
 /// Whether some rows are written out for a client in no time.
 pub(crate) fn are_small<'a>(batches: impl Iterator<Item = &'a RecordBatch>) -> bool {
-    batches.flat_map(|batch| batch.columns()).map(bytes_of).sum::<usize>() <= VALUES_BYTES_MAX
+    batches.map(bytes_of_rows).sum::<usize>() <= VALUES_BYTES_MAX
 }

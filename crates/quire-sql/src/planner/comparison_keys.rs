@@ -10,7 +10,6 @@ use arrow::datatypes::Fields;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::error::DataFusionError;
-use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::min_max::min_udaf;
 use datafusion::logical_expr::expr::{FieldMetadata, InList, InSubquery, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -18,7 +17,7 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, when,
 };
-use quire_functions::functions::{as_document, cast_scalar, cast_udf, compared_key, sql_error};
+use quire_functions::functions::{as_document, cast_scalar, cast_udf, compared_key, first_value, sql_error};
 use quire_optimizer::{contains_node, has_expression, varies};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -254,7 +253,7 @@ fn grouped(mut aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
 /// Of rows and arrays `min` knows fewer types.
 fn one_of(value: Expr, schema: &DFSchema) -> Option<Expr> {
     let is_nested = value.get_type(schema).is_ok_and(|ty| ty.is_nested());
-    Some(if is_nested { first_value_udaf() } else { min_udaf() }.call(vec![value]))
+    Some(if is_nested { first_value() } else { min_udaf() }.call(vec![value]))
 }
 
 /// `count(DISTINCT j)`, and aggregates in the order of values.

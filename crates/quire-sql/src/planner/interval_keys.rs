@@ -9,12 +9,11 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, InList, NullTreatment};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, binary_expr, when,
 };
-use quire_functions::functions::{extreme_by_key, interval_length, over_frames};
+use quire_functions::functions::{extreme_by_key, first_value, interval_length, over_frames};
 use quire_optimizer::{contains_node, varies};
 use quire_walk::{PlanWalk, Walk};
 
@@ -150,7 +149,7 @@ fn grouped(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
             continue;
         }
         let name = format!("{SHOWN}{at}");
-        let first = AggregateFunction::new_udf(first_value_udaf(), vec![key.unalias()], false, None, vec![], None);
+        let first = AggregateFunction::new_udf(first_value(), vec![key.unalias()], false, None, vec![], None);
         functions.push(Expr::AggregateFunction(first).alias(&name));
         shown.push(Some(Expr::Column(name.into())));
     }
@@ -202,7 +201,7 @@ fn chosen(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             params.order_by = vec![interval_length(interval).sort(func.name() == "min", false)];
             params.null_treatment = Some(NullTreatment::IgnoreNulls);
             params.distinct = false;
-            AggregateFunction { func: first_value_udaf(), params }
+            AggregateFunction { func: first_value(), params }
         }
         ("count", Some(interval)) if params.distinct => {
             params.args = vec![interval_length(interval)];

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, ListArray, StructArray, make_comparator, new_empty_array};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::{SortOptions, cast, concat};
+use arrow::compute::{SortOptions, cast};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::cast::as_int32_array;
@@ -28,6 +28,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_functions::functions::sql_error;
+use quire_types::{concatenated, with_few_buffers};
 
 use crate::SqlError;
 use crate::execution::task_context::task_context;
@@ -232,7 +233,7 @@ impl Apply {
     }
 
     async fn of_rows(&self, args: &ScalarFunctionArgs, kept: &mut Kept) -> Result<ArrayRef> {
-        let arrays = args.args.iter().map(|a| a.to_array(args.number_rows)).collect::<Result<Vec<_>>>()?;
+        let arrays = args.args.iter().map(|a| Ok(with_few_buffers(&a.to_array(args.number_rows)?)?)).collect::<Result<Vec<_>>>()?;
         let (wanted, arrays) = arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
         let wanted = as_int32_array(wanted)?;
         let is_same_each_time = kept.plans.is_same_each_time;
@@ -269,7 +270,10 @@ impl Apply {
                 }
             });
         }
-        if answers.is_empty() { Ok(new_empty_array(self.returns.data_type())) } else { ScalarValue::iter_to_array(answers) }
+        if answers.is_empty() {
+            return Ok(new_empty_array(self.returns.data_type()));
+        }
+        Ok(with_few_buffers(&ScalarValue::iter_to_array(answers)?)?)
     }
 }
 
@@ -292,8 +296,7 @@ impl Apply {
         let mut columns = vec![];
         for (i, field) in fields.iter().enumerate() {
             let parts = batches.iter().map(|b| cast(b.column(i), field.data_type())).collect::<std::result::Result<Vec<_>, _>>()?;
-            let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-            columns.push(if parts.is_empty() { new_empty_array(field.data_type()) } else { concat(&parts)? });
+            columns.push(if parts.is_empty() { new_empty_array(field.data_type()) } else { concatenated(&parts)? });
         }
         let rows = columns.first().map_or(0, |c| c.len());
         let rows_of = StructArray::try_new(fields.clone(), columns, None)?;

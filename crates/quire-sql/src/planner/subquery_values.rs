@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator, new_empty_array};
-use arrow::compute::{SortOptions, cast, concat, sort_to_indices};
+use arrow::compute::{SortOptions, cast, sort_to_indices};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::execution::SessionState;
@@ -11,8 +11,8 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::TryStreamExt;
 use quire_functions::functions::{as_compared, home_of, sql_error};
+use quire_types::{bytes_of, concatenated};
 
-use crate::execution::guarded_operators::bytes_of;
 use crate::execution::task_context::task_context;
 use crate::planner::type_coercion;
 use crate::values::cast_to;
@@ -41,7 +41,7 @@ impl SubqueryValues {
             memory.try_grow(3 * bytes_of(&values) + 2 * size_of::<u32>() * values.len())?;
             parts.push(values);
         }
-        let values = concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?;
+        let values = concatenated(&parts)?;
         let nulls = values.logical_null_count();
         let ascending = match values.len() - nulls {
             0 => vec![],

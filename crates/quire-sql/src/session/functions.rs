@@ -14,7 +14,7 @@ use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use quire_types::{
     ArgumentDef, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionDef, FunctionType, Isolation, Need, Rights, RightsTarget, RoleId, SqlType,
-    TypeId, is_range,
+    TypeId, concatenated, is_range, with_few_buffers,
 };
 
 use crate::base::result::{Notice, OutputColumn, WireType};
@@ -128,13 +128,14 @@ impl Session {
 
     /// A function's rows of arguments, one after the other.
     async fn run_rows(&mut self, call: &FunctionCall) -> Result<ArrayRef, SqlError> {
+        let internal = |error: arrow::error::ArrowError| SqlError::internal(error.to_string());
+        let given = call.arguments.iter().map(with_few_buffers).collect::<Result<Vec<_>, _>>().map_err(internal)?;
         let mut out = Vec::with_capacity(call.rows);
         for row in 0..call.rows {
-            let arguments: Vec<ArrayRef> = call.arguments.iter().map(|array| array.slice(row, 1)).collect();
+            let arguments: Vec<ArrayRef> = given.iter().map(|array| array.slice(row, 1)).collect();
             out.push(self.run_once(&call.function, &arguments, &call.gives).await?);
         }
-        let parts: Vec<&dyn Array> = out.iter().map(AsRef::as_ref).collect();
-        concat(&parts).map_err(|error| SqlError::internal(error.to_string()))
+        concatenated(&out).map_err(internal)
     }
 
     /// CALL of a procedure that may end the transaction: it runs here, where that is.

@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
-use quire_scan::compact;
-use quire_types::{ColumnDef, DeltaMeta, Lsn, RowId, TableDef, TableId, TableView};
+use quire_types::{ColumnDef, DeltaMeta, Lsn, RowId, TableDef, TableId, TableView, compact};
 
 use crate::SqlError;
 use crate::table::unique_key::UniqueKey;

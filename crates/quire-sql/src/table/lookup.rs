@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, LargeBinaryArray, Scalar, UInt32Array, make_comparator};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, LargeBinaryArray, Scalar, make_comparator};
 use arrow::compute::kernels::cmp;
 use arrow::compute::{SortOptions, take};
 use arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type, Schema};
@@ -13,11 +13,12 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_functions::functions::{canonical_array, exact_key, range_key};
 use quire_scan::{ColumnSource, OWN_BATCH_ROWS, Order, OwnRows};
 use quire_segment::unpack;
-use quire_types::{Datum, Lsn, PageMeta, RowId, RowIds, SegmentMeta, SqlType, TableDef, TableView, range_bytes};
+use quire_types::{Datum, Lsn, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableView, range_bytes};
 
 use crate::SqlError;
 use crate::base::errors::scan_error;
 use crate::table::page_reader::PageColumns;
+use crate::table::strip_reader::{RowGroup, at};
 use crate::table::unique_key::{UniqueKey, arrow_error};
 
 /// Where to look: a table's rows as a statement of a transaction sees them.
@@ -93,13 +94,11 @@ impl Lookup<'_> {
         if positions.is_empty() {
             return Ok(());
         }
-        let taken = match positions {
-            [position] => columns.map(|column| column.slice(*position, 1)).collect::<Vec<_>>(),
-            _ => {
-                let positions = UInt32Array::from_iter_values(positions.iter().map(|&position| position as u32));
-                columns.map(|column| take(column, &positions, None)).collect::<Result<Vec<_>, _>>().map_err(arrow_error)?
-            }
-        };
+        let taken = columns.map(|column| at(column, positions, 0)).collect::<Result<_, _>>().map_err(scan_error)?;
+        self.add_taken(found, ids, taken)
+    }
+
+    fn add_taken(&self, found: &mut Vec<Found>, ids: Vec<u64>, taken: Vec<ArrayRef>) -> Result<(), SqlError> {
         let schema = Arc::new(self.table.arrow_schema().project(self.columns).map_err(arrow_error)?);
         let taken = unpacked(taken, schema.fields().iter().map(|field| field.data_type()))?;
         let options = RecordBatchOptions::new().with_row_count(Some(ids.len()));
@@ -130,34 +129,24 @@ impl Lookup<'_> {
             if !may_have_it {
                 continue;
             }
-            let mut positions = matching(self.source, self.table, key, wanted, segment, row_group).await?;
+            let group = RowGroup { source: self.source, segment, number: row_group };
+            let mut positions = matching(self.table, key, wanted, group).await?;
             if positions.is_empty() {
                 continue;
             }
-            let ids: Vec<u64> = match segment.row_ids {
-                RowIds::Base(base) => positions.iter().map(|&position| base.0 + first_row + position as u64).collect(),
-                RowIds::Column => {
-                    let ids = self.source.row_ids(segment, row_group).await.map_err(scan_error)?;
-                    let ids = ids.as_primitive::<Int64Type>();
-                    positions.iter().map(|&position| ids.value(position) as u64).collect()
-                }
-            };
+            let ids = group.row_ids(first_row, &positions).await.map_err(scan_error)?;
             let mut live = ids.iter().map(|id| !self.is_deleted(*id));
             positions.retain(|_| live.next().unwrap_or(false));
             let ids: Vec<u64> = ids.into_iter().filter(|id| !self.is_deleted(*id)).collect();
             if !positions.is_empty() {
-                let columns = self.read(segment, row_group, self.columns).await?;
-                self.add(found, ids, columns.iter(), &positions)?;
+                let columns: Vec<_> = self.columns.iter().map(|&position| &self.table.columns[position]).collect();
+                self.add_taken(found, ids, group.rows(&columns, &positions).await.map_err(scan_error)?)?;
                 if unique {
                     return Ok(());
                 }
             }
         }
         Ok(())
-    }
-
-    async fn read(&self, segment: &Arc<SegmentMeta>, row_group: usize, positions: &[usize]) -> Result<Vec<ArrayRef>, SqlError> {
-        columns(self.source, self.table, segment, row_group, positions).await
     }
 }
 
@@ -184,53 +173,60 @@ fn unpacked<'a>(columns: Vec<ArrayRef>, types: impl Iterator<Item = &'a DataType
     columns.iter().zip(types).map(|(column, data_type)| unpack(column, data_type)).collect::<Result<_, _>>().map_err(arrow_error)
 }
 
-/// Columns of a row group, by their positions in the table; packed.
-async fn columns(
-    source: &PageColumns,
-    table: &TableDef,
-    segment: &Arc<SegmentMeta>,
-    row_group: usize,
-    positions: &[usize],
-) -> Result<Vec<ArrayRef>, SqlError> {
-    let mut columns = vec![];
-    let mut missing = vec![];
-    for (i, &position) in positions.iter().enumerate() {
-        let resident = source.resident(segment, row_group, &table.columns[position]);
-        if resident.is_none() {
-            missing.push(i);
-        }
-        columns.push(resident);
+/// The positions of a row group's rows with a key (one row of the key's columns), deleted rows among them.
+pub(super) async fn matching(table: &TableDef, key: &UniqueKey, wanted: &RecordBatch, group: RowGroup<'_>) -> Result<Vec<usize>, SqlError> {
+    if key.is_hashed() {
+        return Box::pin(key.hashed_matches(table, wanted, group.segment, group.number, group.source)).await;
     }
-    if !missing.is_empty() {
-        let read = missing.iter().map(|&i| source.column(segment, row_group, &table.columns[positions[i]]));
-        let read = Box::pin(futures::future::try_join_all(read)).await.map_err(scan_error)?;
-        for (i, (array, _, _)) in missing.into_iter().zip(read) {
-            columns[i] = Some(array);
-        }
+    match key.positions.iter().map(|&position| group.resident(table.columns[position].id)).collect() {
+        Some(pages) => matching_in_pages(table, key, wanted, group, pages),
+        None => Box::pin(matching_outside_memory(table, key, wanted, group)).await,
     }
-    Ok(columns.into_iter().flatten().collect())
 }
 
-/// The positions of a row group's rows with a key (one row of the key's columns), deleted rows among them: by binary search in the order of
-/// the key's first column, where that is known.
-pub(crate) async fn matching(
-    source: &PageColumns,
+async fn matching_outside_memory(
     table: &TableDef,
     key: &UniqueKey,
     wanted: &RecordBatch,
-    segment: &Arc<SegmentMeta>,
-    row_group: usize,
+    group: RowGroup<'_>,
 ) -> Result<Vec<usize>, SqlError> {
-    if key.is_hashed() {
-        return Box::pin(key.hashed_matches(table, wanted, segment, row_group, source)).await;
+    enum Read {
+        /// From this position on.
+        Some(usize, Vec<ArrayRef>),
+        All(Vec<ArrayRef>),
     }
-    let columns = columns(source, table, segment, row_group, &key.positions).await?;
-    let columns = unpacked(columns, wanted.schema_ref().fields().iter().map(|field| field.data_type()))?;
+    let columns: Vec<_> = key.positions.iter().map(|&position| &table.columns[position]).collect();
+    let some = async { Ok(group.around(&columns, wanted.columns()).await?.map(|(first, rows)| Read::Some(first, rows))) };
+    let all = async {
+        let pages: Vec<_> = columns.iter().map(|column| group.source.column(group.segment, group.number, column)).collect();
+        Ok(Read::All(futures::future::try_join_all(pages).await?.into_iter().map(|page| page.0).collect()))
+    };
+    match group.sooner(some, all).await.map_err(scan_error)? {
+        Read::Some(first, rows) => Ok(equal_among(rows, wanted)?.into_iter().map(|position| first + position).collect()),
+        Read::All(pages) => matching_in_pages(table, key, wanted, group, pages),
+    }
+}
+
+/// The positions at which columns, packed or not, have the values of `wanted`.
+fn equal_among(columns: Vec<ArrayRef>, wanted: &RecordBatch) -> Result<Vec<usize>, SqlError> {
+    let fields = wanted.schema_ref().fields();
+    let columns = unpacked(columns, fields.iter().map(|field| field.data_type()))?;
+    let schema = Schema::new(fields.iter().map(|field| field.as_ref().clone().with_nullable(true)).collect::<Vec<_>>());
+    equal_rows(&RecordBatch::try_new(Arc::new(schema), columns).map_err(arrow_error)?, wanted)
+}
+
+/// By binary search in the order of the key's first column, where that is known.
+fn matching_in_pages(
+    table: &TableDef,
+    key: &UniqueKey,
+    wanted: &RecordBatch,
+    group: RowGroup,
+    pages: Vec<ArrayRef>,
+) -> Result<Vec<usize>, SqlError> {
+    let columns = unpacked(pages, wanted.schema_ref().fields().iter().map(|field| field.data_type()))?;
     let column = table.columns[key.positions[0]].id;
-    let Some(order) = source.page_order(segment, row_group, column, &columns[0]).map_err(scan_error)? else {
-        let schema = wanted.schema().fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect::<Vec<_>>();
-        let rows = RecordBatch::try_new(Arc::new(Schema::new(schema)), columns).map_err(arrow_error)?;
-        return equal_rows(&rows, wanted);
+    let Some(order) = group.source.page_order(group.segment, group.number, column, &columns[0]).map_err(scan_error)? else {
+        return equal_among(columns, wanted);
     };
     let ranks = equal_ranks(&order, &columns[0], wanted.column(0))?;
     if ranks.is_empty() || key.positions.len() == 1 {
@@ -244,9 +240,7 @@ pub(crate) async fn matching(
             columns.iter().map(|column| take(column, &positions, None)).collect::<Result<_, _>>().map_err(arrow_error)?
         }
     };
-    let schema = wanted.schema().fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect::<Vec<_>>();
-    let candidates = RecordBatch::try_new(Arc::new(Schema::new(schema)), candidates).map_err(arrow_error)?;
-    Ok(equal_rows(&candidates, wanted)?.into_iter().map(|rank| order.position(from + rank)).collect())
+    Ok(equal_among(candidates, wanted)?.into_iter().map(|rank| order.position(from + rank)).collect())
 }
 
 /// The ranks of a column's values that equal the one of `wanted`.

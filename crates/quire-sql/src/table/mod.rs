@@ -20,6 +20,7 @@ pub(crate) mod row_places;
 pub(crate) mod scan_exec;
 pub(crate) mod statistics;
 pub(crate) mod stored_keys;
+mod strip_reader;
 mod term_lookup;
 pub(crate) mod unique_key;
 pub(crate) mod usage;

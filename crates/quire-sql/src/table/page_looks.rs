@@ -1,4 +1,4 @@
-//! When a page is worth an index: by how often it has been gone through without one.
+//! When a page is worth an index, or worth being in memory: by how often it has been looked into without.
 
 use std::collections::HashMap;
 
@@ -9,6 +9,8 @@ use quire_types::PageId;
 /// all at once.
 const LOOKS_MIN: u32 = 32;
 const LOOKS_MAX: u32 = 256;
+/// To read and decode a whole page takes as long as for so many strips.
+const STRIP_LOOKS: u32 = 16;
 /// Fewer values are sorted in a few milliseconds.
 const QUICK_ROWS_MAX: usize = 32_768;
 /// Pages that are counted for, at some 40 bytes each; then all begin anew.
@@ -29,7 +31,17 @@ impl PageLooks {
         self.is_due(page, !is_look_quick || rows <= QUICK_ROWS_MAX)
     }
 
+    /// Takes note of one more look into a page that is not in memory; whether it is worth to be read whole by now.
+    pub(crate) fn is_whole_due(&self, page: PageId) -> bool {
+        self.is_due_after(page, false, STRIP_LOOKS)
+    }
+
     fn is_due(&self, page: PageId, at_first: bool) -> bool {
+        let spread = (page.segment.0 as u32).wrapping_add(page.row_group).wrapping_mul(0x9E37_79B9) >> 16;
+        self.is_due_after(page, at_first, LOOKS_MIN + spread % (LOOKS_MAX - LOOKS_MIN))
+    }
+
+    fn is_due_after(&self, page: PageId, at_first: bool, looks_max: u32) -> bool {
         let mut pages = self.0.lock();
         if pages.len() >= PAGES_MAX {
             pages.clear();
@@ -37,8 +49,7 @@ impl PageLooks {
         let is_first = !pages.contains_key(&page);
         let looks = pages.entry(page).or_default();
         *looks += 1;
-        let spread = (page.segment.0 as u32).wrapping_add(page.row_group).wrapping_mul(0x9E37_79B9) >> 16;
-        let is_due = is_first && at_first || *looks > LOOKS_MIN + spread % (LOOKS_MAX - LOOKS_MIN);
+        let is_due = is_first && at_first || *looks > looks_max;
         if is_due {
             *looks = 0;
         }

@@ -27,6 +27,7 @@ use crate::table::key_form::KeyForms;
 use crate::table::page_looks::PageLooks;
 use crate::table::partitions::KnownPartitions;
 use crate::table::statistics::ManifestStatistics;
+use crate::table::strip_reader::StripReads;
 use crate::table::term_lookup::TermLookup;
 use crate::table::usage::Usage;
 
@@ -58,6 +59,7 @@ pub(crate) struct PageColumns {
     pub(crate) partitions: KnownPartitions,
     pub(crate) parts: KeptParts,
     pub(crate) looks: PageLooks,
+    pub(super) strips: StripReads,
     pub(crate) usage: Usage,
 }
 
@@ -90,6 +92,7 @@ impl PageColumns {
             partitions: KnownPartitions::default(),
             parts: KeptParts::default(),
             looks: PageLooks::default(),
+            strips: StripReads::default(),
             usage: Usage::default(),
         }
     }
@@ -98,7 +101,11 @@ impl PageColumns {
         &self.cache
     }
 
-    fn footer(&self, segment: &SegmentMeta) -> Result<Arc<Footer>, ScanError> {
+    pub(super) fn row_decoder(&self) -> &RowDecoder {
+        &self.rows
+    }
+
+    pub(super) fn footer(&self, segment: &SegmentMeta) -> Result<Arc<Footer>, ScanError> {
         if let Some(footer) = self.footers.lock().get(&segment.id) {
             return Ok(footer.clone());
         }
@@ -112,7 +119,7 @@ impl PageColumns {
         Ok(footer)
     }
 
-    async fn page(
+    pub(super) async fn page(
         &self,
         segment: &Arc<SegmentMeta>,
         row_group: usize,
@@ -211,12 +218,12 @@ impl PageColumns {
     }
 }
 
-fn decode_error(what: String, reason: impl ToString) -> ScanError {
+pub(super) fn decode_error(what: String, reason: impl ToString) -> ScanError {
     ScanError::Decode { what, reason: reason.to_string() }
 }
 
 /// What rows hold in a column that was added after they were stored.
-fn missing(column: &ColumnDef, rows: usize) -> Result<ArrayRef, ScanError> {
+pub(super) fn missing(column: &ColumnDef, rows: usize) -> Result<ArrayRef, ScanError> {
     quire_segment::missing_values(column, rows).map_err(|e| decode_error(format!("column {}", column.name), e))
 }
 

@@ -12,13 +12,14 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use quire_scan::{ColumnSource, OwnRows, datum_scalar, undeleted_rows};
 use quire_segment::unpack;
-use quire_types::{Lsn, RowId, RowIds, RowSet, SegmentMeta, TableDef, TableView};
+use quire_types::{Lsn, RowId, RowSet, SegmentMeta, TableDef, TableView};
 
 use crate::SqlError;
 use crate::base::errors::scan_error;
 use crate::table::hashed_keys::HashedKeys;
 use crate::table::lookup::{admits, matching, whole_number};
 use crate::table::page_reader::PageColumns;
+use crate::table::strip_reader::RowGroup;
 use crate::table::unique_key::{UniqueKey, arrow_error, one_column};
 
 /// So many keys are looked for one by one in a row group; more, and all its keys are gone through.
@@ -154,21 +155,13 @@ impl UniqueKey {
         source: &PageColumns,
         enough: usize,
     ) -> Result<usize, SqlError> {
-        let mut held = 0;
-        for position in matching(source, table, self, wanted, segment, row_group).await? {
-            let id = match segment.row_ids {
-                RowIds::Base(first) => RowId(first.0 + base + position as u64),
-                RowIds::Column => {
-                    let ids = source.row_ids(segment, row_group).await.map_err(scan_error)?;
-                    RowId(ids.as_primitive::<arrow::datatypes::Int64Type>().value(position) as u64)
-                }
-            };
-            held += usize::from(!deleted.contains(id));
-            if held == enough {
-                break;
-            }
+        let group = RowGroup { source, segment, number: row_group };
+        let positions = matching(table, self, wanted, group).await?;
+        if positions.is_empty() {
+            return Ok(0);
         }
-        Ok(held)
+        let ids = group.row_ids(base, &positions).await.map_err(scan_error)?;
+        Ok(ids.into_iter().filter(|id| !deleted.contains(RowId(*id))).take(enough).count())
     }
 
     /// Which of the keys (no two alike) are among the rows.

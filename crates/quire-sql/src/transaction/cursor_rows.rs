@@ -7,12 +7,12 @@ use arrow::compute::interleave_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::stream::{self, BoxStream, StreamExt};
+use quire_types::bytes_of_rows;
 use tokio::sync::Mutex;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
-use crate::execution::guarded_operators::bytes_of;
 use crate::transaction::cursor_places::CursorPlace;
 
 /// By their names. A session shares them with the functions that run in its transaction.
@@ -170,7 +170,7 @@ impl ScrolledRows {
                 continue;
             }
             if let Behind::All(kept) = &self.behind {
-                kept.try_grow(rows.columns().iter().map(bytes_of).sum()).map_err(datafusion_error)?;
+                kept.try_grow(bytes_of_rows(&rows)).map_err(datafusion_error)?;
             }
             self.read.push_back(rows);
             self.is_broken = false;
@@ -257,7 +257,7 @@ impl ScrolledRows {
             Behind::Few if self.forgotten == 0 => BEHIND_BYTES_MAX,
             Behind::Few | Behind::None => 0,
         };
-        if kept_max > 0 && self.read.iter().flat_map(|rows| rows.columns()).map(bytes_of).sum::<usize>() <= kept_max {
+        if kept_max > 0 && self.read.iter().map(bytes_of_rows).sum::<usize>() <= kept_max {
             return;
         }
         while let Some(first) = self.read.front()

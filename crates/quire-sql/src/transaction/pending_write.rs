@@ -7,8 +7,8 @@ use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
-use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows, compact};
-use quire_types::{KeyAssert, RowId, SegmentMeta, TableId, TableWrite};
+use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
+use quire_types::{KeyAssert, RowId, SegmentMeta, TableId, TableWrite, compact};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;

@@ -9,9 +9,7 @@ use datafusion::common::Result;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, stream};
-use quire_scan::compact;
-
-use crate::execution::guarded_operators::bytes_of;
+use quire_types::{bytes_of_rows, compact};
 
 /// A batch of so many rows is worth its while; of fewer, so many are put together.
 const FEW: usize = 256;
@@ -33,7 +31,7 @@ pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBat
             match rows.poll_next_unpin(context) {
                 Poll::Ready(Some(Ok(batch))) if batch.num_rows() < FEW => {
                     count += batch.num_rows().max(1);
-                    bytes += batch.columns().iter().map(bytes_of).sum::<usize>();
+                    bytes += bytes_of_rows(&batch);
                     small.push(batch);
                 }
                 other if small.is_empty() => return other,

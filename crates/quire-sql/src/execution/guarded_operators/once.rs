@@ -10,15 +10,15 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
-use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
-};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
+
+use super::changed_input::with_inputs;
 
 /// What runs for an operator: of a nested loop one that asks once, of any other the operator itself.
 pub(super) fn asking_once(operator: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let Some(join) = operator.downcast_ref::<NestedLoopJoinExec>() else { return Ok(operator) };
     let sides: Vec<Arc<dyn ExecutionPlan>> = vec![Arc::new(OnceExec::new(join.left().clone())), join.right().clone()];
-    operator.replace_children(sides, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))
+    with_inputs(&operator, sides)
 }
 
 #[derive(Debug)]

@@ -9,25 +9,21 @@
 //! rows: no batch ends among them.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DataFusionError, Result, ScalarValue};
-use datafusion::execution::TaskContext;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-
-use super::bytes_of;
+use quire_types::bytes_of_rows;
 
 /// A window function has its rows twice while it works on them, and what it finds for them: in pieces, and in one.
 const COPIES: usize = 2;
@@ -80,7 +76,7 @@ impl Account {
 
     fn taken(&self, batch: &RecordBatch) -> Result<()> {
         self.rows.fetch_add(batch.num_rows(), Ordering::Relaxed);
-        let bytes: usize = batch.columns().iter().map(bytes_of).sum();
+        let bytes: usize = bytes_of_rows(batch);
         self.bytes.fetch_add(bytes + self.found * FOUND_BYTES * batch.num_rows(), Ordering::Relaxed);
         self.reserved.try_resize(self.held())
     }
@@ -98,14 +94,6 @@ impl Account {
         };
         (COPIES as u128 * bytes as u128 * kept as u128 / rows.max(1) as u128) as usize
     }
-}
-
-/// The rows that a window function takes, counted.
-pub(super) struct CountedExec {
-    pub(super) input: Arc<dyn ExecutionPlan>,
-    pub(super) accounts: Accounts,
-    /// Of [`keys_of_earlier_frames`].
-    pub(super) keys: Vec<Arc<dyn PhysicalExpr>>,
 }
 
 /// The keys of a window's RANGE frames that end before their row.
@@ -133,57 +121,26 @@ fn ends_beyond_distances(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) ->
     Ok(false)
 }
 
-impl fmt::Debug for CountedExec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.input.fmt(f)
-    }
-}
-
-impl DisplayAs for CountedExec {
-    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.input.fmt_as(format, f)
-    }
-}
-
-impl ExecutionPlan for CountedExec {
-    fn name(&self) -> &str {
-        "CountedExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        let input = children.pop().ok_or_else(|| DataFusionError::Internal("counted rows of nothing".into()))?;
-        Ok(Arc::new(CountedExec { input, accounts: self.accounts.clone(), keys: self.keys.clone() }))
-    }
-
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let rows = self.input.execute(partition, context)?;
-        let Some(account) = self.accounts.lock().get(&partition).cloned() else { return Ok(rows) };
-        let batches = stream::try_unfold((rows.fuse(), account, self.keys.clone()), |(mut rows, account, keys)| async move {
-            let wanted = if matches!(account.keeps, Keeps::Some) { account.waiting() } else { 0 };
-            let (mut parts, mut count, mut is_open) = (vec![], 0, true);
-            while (is_open || count < wanted)
-                && let Some(batch) = rows.try_next().await?
-            {
-                account.taken(&batch)?;
-                count += batch.num_rows();
-                is_open = ends_beyond_distances(&batch, &keys)?;
-                parts.push(batch);
-            }
-            let batch = if parts.len() > 1 { Some(concat_batches(&parts[0].schema(), &parts)?) } else { parts.pop() };
-            Ok(batch.map(|batch| (batch, (rows, account, keys))))
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
-    }
+/// The rows that a window function takes, counted. `keys` are those of [`keys_of_earlier_frames`].
+pub(super) fn counted(
+    rows: SendableRecordBatchStream,
+    account: Arc<Account>,
+    keys: Vec<Arc<dyn PhysicalExpr>>,
+) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    let batches = stream::try_unfold((rows.fuse(), account, keys), |(mut rows, account, keys)| async move {
+        let wanted = if matches!(account.keeps, Keeps::Some) { account.waiting() } else { 0 };
+        let (mut parts, mut count, mut is_open) = (vec![], 0, true);
+        while (is_open || count < wanted)
+            && let Some(batch) = rows.try_next().await?
+        {
+            account.taken(&batch)?;
+            count += batch.num_rows();
+            is_open = ends_beyond_distances(&batch, &keys)?;
+            parts.push(batch);
+        }
+        let batch = if parts.len() > 1 { Some(concat_batches(&parts[0].schema(), &parts)?) } else { parts.pop() };
+        Ok(batch.map(|batch| (batch, (rows, account, keys))))
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, batches))
 }

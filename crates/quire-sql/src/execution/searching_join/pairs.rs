@@ -15,9 +15,10 @@ use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
 use datafusion::physical_plan::metrics::Time;
 use futures::TryStreamExt;
 use quire_kit::cancel;
+use quire_types::bytes_of_rows;
 
 use super::search::{Finder, Search, Sorted};
-use crate::execution::guarded_operators::bytes_of;
+use crate::execution::guarded_operators::copied_arrays::{copies_at_once, copy_bytes};
 
 /// Of the right side, sorted at a time: that takes some 100 ms, in which nobody looks whether it is still wanted.
 const SORTED_ROWS_MAX: usize = 1 << 20;
@@ -25,8 +26,6 @@ const SORTED_ROWS_MAX: usize = 1 << 20;
 const LOOKS_MAX: u32 = 8192;
 /// For each row and key: a value, twice, and its place.
 const KEY_BYTES: usize = 36;
-/// Of the arrays in one batch of pairs: each pair has a copy of its own.
-const PAIRS_BYTES_MAX: usize = 16 << 20;
 
 /// What is the same for all rows.
 pub(super) struct Join {
@@ -66,13 +65,7 @@ impl Join {
 
 /// The memory for rows that are put together with others, and sorted.
 pub(super) fn room_for(rows: &RecordBatch, join: &Join) -> usize {
-    2 * rows.columns().iter().map(bytes_of).sum::<usize>() + rows.num_rows() * join.search.keys.len() * KEY_BYTES
-}
-
-/// What the longest arrays of some rows take, at the most that an item does.
-fn array_bytes(rows: &RecordBatch) -> usize {
-    let longest = |column: &ArrayRef| column.as_list_opt::<i32>()?.offsets().lengths().max();
-    rows.columns().iter().filter_map(longest).sum::<usize>() * size_of::<u128>()
+    2 * bytes_of_rows(rows) + rows.num_rows() * join.search.keys.len() * KEY_BYTES
 }
 
 fn batch(
@@ -102,7 +95,7 @@ impl Kept {
         let too_many = |_| DataFusionError::ResourcesExhausted("a join keeps more rows than it can number".into());
         let met = (0..u32::try_from(rows.num_rows()).map_err(too_many)?).map(|_| AtomicBool::new(false)).collect();
         let sorted = (join.search.sorted == JoinSide::Left).then(|| join.search.sort(&rows));
-        Ok(Kept { array_bytes: array_bytes(&rows), rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
+        Ok(Kept { array_bytes: copy_bytes(rows.columns()), rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
     }
 }
 
@@ -226,14 +219,14 @@ impl Joining {
             None => (search.sort(&rows), &self.left.rows),
         };
         let (finder, seeking) = (search.finder(sorted, seeking), 0..seeking.num_rows() as u32);
-        Ok(Some(Part { met: vec![false; rows.num_rows()], array_bytes: array_bytes(&rows), rows, finder, seeking, found: vec![] }))
+        Ok(Some(Part { met: vec![false; rows.num_rows()], array_bytes: copy_bytes(rows.columns()), rows, finder, seeking, found: vec![] }))
     }
 
     /// Asks the condition of the next pairs.
     fn paired(&self, part: &mut Part) -> Result<RecordBatch> {
         let _timer = self.time.timer();
         let Join { filter, schema, columns, search, .. } = self.join.as_ref();
-        let (seeking, found) = part.pairs(self.batch_rows.min(PAIRS_BYTES_MAX / (self.left.array_bytes + part.array_bytes + 1)).max(1));
+        let (seeking, found) = part.pairs(self.batch_rows.min(copies_at_once(self.left.array_bytes + part.array_bytes)));
         if found.is_empty() {
             return Ok(RecordBatch::new_empty(schema.clone()));
         }

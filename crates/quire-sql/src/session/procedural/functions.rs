@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, ListArray, StringViewArray, StructArray, new_empty_array, new_null_array};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, Returned, RowType, Signature, TriggerCall, Type, Value};
 use quire_types::{
     ArgumentMode, Catalog, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionBody, FunctionDef, FunctionKind, FunctionType, SqlType, TableDef,
-    TriggerTiming, TypeId, is_range,
+    TriggerTiming, TypeId, concatenated, is_range,
 };
 
 use crate::names::functions::{BPCHAR, is_polymorphic, shown_type, signature, value_type};
@@ -108,8 +107,7 @@ impl Session {
             Returned::Rows(rows) => {
                 let DataType::List(item) = gives.data_type() else { return Err(SqlError::internal("a set is a list")) };
                 let rows = rows.iter().map(|row| self.array_of(row, item)).collect::<Result<Vec<_>, _>>()?;
-                let parts: Vec<&dyn Array> = rows.iter().map(AsRef::as_ref).collect();
-                let all = if parts.is_empty() { new_empty_array(item.data_type()) } else { concat(&parts).map_err(internal)? };
+                let all = if rows.is_empty() { new_empty_array(item.data_type()) } else { concatenated(&rows).map_err(internal)? };
                 let list = ListArray::try_new(item.clone(), OffsetBuffer::from_lengths([all.len()]), all, None);
                 Ok(Arc::new(list.map_err(internal)?))
             }

@@ -1,0 +1,97 @@
+use arrow::array::{Array, ListArray};
+use arrow::compute::concat;
+use quire_types::PageRead;
+
+use super::*;
+use crate::{Directory, RowDecoder, WHOLE_BYTES_MAX, decode_strip};
+
+const ROWS: usize = ROW_GROUP_ROWS + 70_000;
+
+fn scattered(i: usize) -> i64 {
+    page_checksum(&i.to_le_bytes()) as i64
+}
+
+fn bytes_of(segment: &EncodedSegment, read: PageRead) -> Bytes {
+    let bytes = segment.bytes.slice(read.offset as usize..).slice(..read.length as usize);
+    assert_eq!(page_checksum(&bytes), read.checksum);
+    bytes
+}
+
+fn opened(table: &TableDef, columns: Vec<ArrayRef>) -> (EncodedSegment, Footer, Directory) {
+    let segment = encode(table, &rows(table, columns), SegmentId(7), EncodeOptions::default()).unwrap();
+    let footer = Footer::parse(&segment.meta).unwrap();
+    let directory = Directory::new(bytes_of(&segment, footer.directory(&segment.meta).unwrap())).unwrap();
+    (segment, footer, directory)
+}
+
+#[test]
+fn the_strips_of_a_page_are_small_and_have_all_its_rows() {
+    let some = |i: usize| (!i.is_multiple_of(7)).then(|| scattered(i));
+    let numbers = SqlType::Int8.array();
+    let DataType::List(item) = numbers.arrow() else { panic!("an array is a list") };
+    let lists = (0..ROWS).map(|i| some(i).map(|n| vec![Some(n), None, Some(!n)][..i % 4].to_vec()));
+    let (_, offsets, items, nulls) = ListArray::from_iter_primitive::<arrow::datatypes::Int64Type, _, _>(lists).into_parts();
+    let table = table(&[SqlType::Int8, SqlType::Text, SqlType::Interval, numbers]);
+    let columns: Vec<ArrayRef> = vec![
+        Arc::new((0..ROWS).map(some).collect::<Int64Array>()),
+        Arc::new((0..ROWS).map(|i| some(i).map(|n| format!("{n:x}{:x}", !n))).collect::<StringViewArray>()),
+        Arc::new((0..ROWS).map(|i| some(i).map(|n| IntervalMonthDayNano::new(1, n as i32, n))).collect::<IntervalMonthDayNanoArray>()),
+        Arc::new(ListArray::new(item, offsets, items, nulls)),
+    ];
+    let (segment, footer, directory) = opened(&table, columns);
+    let mut names = std::collections::HashSet::new();
+    for (row_group, meta) in segment.meta.row_groups.iter().enumerate() {
+        for column in &table.columns {
+            let all = directory.strips(&segment.meta, row_group, column.id, &(0..meta.rows as usize));
+            assert!(all.len() > 4 && all.iter().all(|strip| strip.read.length < WHOLE_BYTES_MAX && names.insert(strip.read.page)));
+            let mut parts = vec![];
+            for strip in &all {
+                for row in [strip.rows.start, strip.rows.end - 1] {
+                    let found = directory.strips(&segment.meta, row_group, column.id, &(row..row + 1));
+                    assert_eq!(found.iter().map(|found| found.read.page).collect::<Vec<_>>(), [strip.read.page]);
+                }
+                parts.push(decode_strip(&footer, &segment.meta, row_group, strip, column.ty, bytes_of(&segment, strip.read)).unwrap());
+            }
+            let whole = concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>()).unwrap();
+            assert_eq!(&whole, &decoded(&segment, row_group, column.id, column.ty));
+            let cut_short = bytes_of(&segment, all[0].read).slice(..1000);
+            assert!(decode_strip(&footer, &segment.meta, row_group, &all[0], column.ty, cut_short).is_err());
+        }
+    }
+}
+
+#[test]
+fn marks_leave_few_rows_and_all_that_have_a_key() {
+    let table = TableDef { clustering: vec![ColumnId(10), ColumnId(11)], ..table(&[SqlType::Int4, SqlType::Text, SqlType::Int8]) };
+    // Equal keys reach over marks, and over the end of a row group.
+    let (tenant, name) = (|i: usize| (i / 3000) as i32, |i: usize| format!("name number {:06}", i % 3000 / 3));
+    let columns: Vec<ArrayRef> = vec![
+        Arc::new(Int32Array::from_iter_values((0..ROWS).map(tenant))),
+        Arc::new(StringViewArray::from_iter_values((0..ROWS).map(name))),
+        Arc::new(Int64Array::from_iter_values((0..ROWS).map(scattered))),
+    ];
+    let (segment, footer, directory) = opened(&table, columns.clone());
+    let decoder = RowDecoder::default();
+    let rows_with =
+        |row_group, values: &[(ColumnId, &ArrayRef)]| directory.rows_with(&footer, &segment.meta, row_group, values, &decoder).unwrap();
+    for i in (0..ROWS).step_by(512).flat_map(|i| [i.saturating_sub(1), i, i + 1]).chain([ROWS - 1]) {
+        let (row_group, row) = (i / ROW_GROUP_ROWS, i % ROW_GROUP_ROWS);
+        let (tenant, name) = (columns[0].slice(i, 1), columns[1].slice(i, 1));
+        let by_both = rows_with(row_group, &[(ColumnId(11), &name), (ColumnId(10), &tenant)]);
+        assert!(by_both.contains(&row) && by_both.len() <= 2048, "row {i}: {by_both:?}");
+        let by_first = rows_with(row_group, &[(ColumnId(10), &tenant)]);
+        assert!(by_first.contains(&row) && by_first.len() <= 4096, "row {i}: {by_first:?}");
+    }
+    assert_eq!(rows_with(0, &[(ColumnId(11), &columns[1].slice(0, 1))]), 0..ROW_GROUP_ROWS);
+    assert_eq!(rows_with(0, &[(ColumnId(10), &columns[2].slice(0, 1))]), 0..ROW_GROUP_ROWS, "of another type");
+    assert!(rows_with(1, &[(ColumnId(10), &columns[0].slice(0, 1))]).is_empty());
+}
+
+#[test]
+fn a_small_segment_has_no_directory_and_a_broken_one_is_an_error() {
+    let segment = check_round_trip(&[SqlType::Int8], vec![Arc::new(Int64Array::from_iter_values((0..10_000).map(scattered)))]);
+    assert!(Footer::parse(&segment.meta).unwrap().directory(&segment.meta).is_none());
+    for bytes in [&[][..], &[1, 0, 0, 0, 0, 0, 0, 0, 9], &[255; 40]] {
+        assert!(Directory::new(Bytes::copy_from_slice(bytes)).is_err());
+    }
+}

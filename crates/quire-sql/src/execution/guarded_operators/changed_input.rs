@@ -1,0 +1,66 @@
+//! An operator's input, whose rows pass a function of ours on their way. Only what runs has it, no plan that is shown.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::execution::TaskContext;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::{
+    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
+};
+
+type Change = dyn Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync;
+
+/// `change` is given each partition's number and rows. It keeps their order.
+pub(super) fn changed(
+    input: &Arc<dyn ExecutionPlan>,
+    change: impl Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync + 'static,
+) -> Arc<dyn ExecutionPlan> {
+    Arc::new(ChangedExec { input: input.clone(), change: Arc::new(change) })
+}
+
+/// The operator over inputs that have the properties of its own.
+pub(super) fn with_inputs(operator: &Arc<dyn ExecutionPlan>, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+    operator.clone().replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))
+}
+
+struct ChangedExec {
+    input: Arc<dyn ExecutionPlan>,
+    change: Arc<Change>,
+}
+
+impl ChangedExec {
+    fn over(&self, input: Arc<dyn ExecutionPlan>) -> Result<ChangedExec> {
+        Ok(ChangedExec { input, change: self.change.clone() })
+    }
+}
+
+impl fmt::Debug for ChangedExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.input.fmt(f)
+    }
+}
+
+impl DisplayAs for ChangedExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.input.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for ChangedExec {
+    quire_optimizer::has_one_input!("ChangedExec");
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        Ok((self.change)(partition, self.input.execute(partition, context)?))
+    }
+}

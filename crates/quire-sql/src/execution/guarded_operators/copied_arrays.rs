@@ -1,0 +1,159 @@
+//! Rows cannot share an array, so a product and `unnest` copy it for each row that they make of its row. With 40,000 items beside each of its items
+//! that is 25 GB in one batch. So they are given their rows in parts, of which the copies are few megabytes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use arrow::array::{Array, ArrayRef, AsArray, ListArray};
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::DataType;
+use arrow::record_batch::RecordBatch;
+use datafusion::common::Result;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::CrossJoinExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::{ExecutionPlan, Partitioning, SendableRecordBatchStream};
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::changed_input::{changed, with_inputs};
+
+/// Of the copies in one batch.
+const COPIES_BYTES_MAX: usize = 16 << 20;
+
+/// What a copy of the widest of some rows takes beyond what every row has, at the most that an item does.
+pub(crate) fn copy_bytes<'a>(columns: impl IntoIterator<Item = &'a ArrayRef>) -> usize {
+    let of_column = |column: &ArrayRef| match column.data_type() {
+        DataType::List(_) => column.as_list::<i32>().offsets().lengths().max().unwrap_or(0) * size_of::<u128>(),
+        DataType::LargeBinary => column.as_binary::<i64>().offsets().lengths().max().unwrap_or(0),
+        DataType::Struct(_) => copy_bytes(column.as_struct().columns()),
+        _ => 0,
+    };
+    columns.into_iter().map(of_column).sum()
+}
+
+/// How many rows a batch may have of which each takes so much.
+pub(crate) fn copies_at_once(copy_bytes: usize) -> usize {
+    (COPIES_BYTES_MAX / copy_bytes.max(1)).max(1)
+}
+
+fn has_copies(input: &Arc<dyn ExecutionPlan>, but: &[usize]) -> bool {
+    let is_copied = |data_type: &DataType| data_type.is_nested() || *data_type == DataType::LargeBinary;
+    input.schema().fields().iter().enumerate().any(|(at, field)| !but.contains(&at) && is_copied(field.data_type()))
+}
+
+fn as_product(operator: &dyn ExecutionPlan) -> Option<&CrossJoinExec> {
+    operator.downcast_ref::<CrossJoinExec>().filter(|join| has_copies(join.left(), &[]))
+}
+
+/// With the places of the lists that it takes apart.
+fn as_unnest(operator: &dyn ExecutionPlan) -> Option<(&UnnestExec, Arc<[usize]>)> {
+    let unnest = operator.downcast_ref::<UnnestExec>()?;
+    let lists: Arc<[usize]> = unnest.list_column_indices().iter().map(|list| list.index_in_input_schema).collect();
+    let schema = unnest.input().schema();
+    let are_plain = unnest.list_column_indices().iter().all(|list| list.depth == 1)
+        && lists.iter().all(|&list| matches!(schema.field(list).data_type(), DataType::List(_)));
+    (are_plain && has_copies(unnest.input(), &lists)).then_some((unnest, lists))
+}
+
+/// Whether an operator's rows have arrays, and come in such parts.
+fn gives_parts(operator: &dyn ExecutionPlan) -> bool {
+    let passes = operator.is::<ProjectionExec>() || operator.is::<FilterExec>() || operator.is::<RepartitionExec>();
+    operator.schema().fields().iter().any(|field| field.data_type().is_nested())
+        && (as_product(operator).is_some() || as_unnest(operator).is_some() || passes && gives_parts(operator.children()[0].as_ref()))
+}
+
+/// What runs for a filter, or for what deals batches out to more partitions, that would put the parts together again.
+pub(super) fn kept_apart(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    if let Some(filter) = operator.downcast_ref::<FilterExec>().filter(|_| gives_parts(operator)) {
+        return Ok(Some(Arc::new(filter.with_batch_size(1)?)));
+    }
+    let Some(exchange) = operator.downcast_ref::<RepartitionExec>().filter(|_| gives_parts(operator)) else { return Ok(None) };
+    let Partitioning::RoundRobinBatch(partitions) = exchange.partitioning() else { return Ok(None) };
+    let Some(more) = partitions.checked_sub(exchange.input().properties().partitioning.partition_count()) else { return Ok(None) };
+    UnionExec::try_new(vec![exchange.input().clone(), Arc::new(EmptyExec::new(operator.schema()).with_partitions(more))]).map(Some)
+}
+
+/// What runs for a product or `unnest` that has columns to copy.
+pub(super) fn in_parts(operator: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    if let Some(join) = as_product(operator.as_ref()) {
+        return with_inputs(operator, sides(join)).map(Some);
+    }
+    let Some((unnest, lists)) = as_unnest(operator.as_ref()) else { return Ok(None) };
+    let input = changed(unnest.input(), move |_, rows| {
+        let lists = lists.clone();
+        each_in_parts(rows, move |batch| parts_to_unnest(batch, lists.clone()))
+    });
+    with_inputs(operator, vec![input]).map(Some)
+}
+
+/// A product has all of its left side before it asks for the right one, and gives a batch for each left row and right batch.
+fn sides(join: &CrossJoinExec) -> Vec<Arc<dyn ExecutionPlan>> {
+    let widest = Arc::new(AtomicUsize::new(0));
+    let found = widest.clone();
+    let left = changed(join.left(), move |_, rows| {
+        let (schema, found) = (rows.schema(), found.clone());
+        let measured = rows.inspect_ok(move |batch| {
+            found.fetch_max(copy_bytes(batch.columns()), Ordering::Relaxed);
+        });
+        Box::pin(RecordBatchStreamAdapter::new(schema, measured))
+    });
+    let right = changed(join.right(), move |_, rows| {
+        let widest = widest.clone();
+        each_in_parts(rows, move |batch| {
+            let (rows, most) = (batch.num_rows(), copies_at_once(widest.load(Ordering::Relaxed)));
+            (0..rows).step_by(most).map(move |from| Ok(batch.slice(from, most.min(rows - from))))
+        })
+    });
+    vec![left, right]
+}
+
+fn each_in_parts<Parts: Iterator<Item = Result<RecordBatch>> + Send + 'static>(
+    rows: SendableRecordBatchStream,
+    parts: impl Fn(RecordBatch) -> Parts + Send + 'static,
+) -> SendableRecordBatchStream {
+    Box::pin(RecordBatchStreamAdapter::new(rows.schema(), rows.map_ok(move |batch| stream::iter(parts(batch))).try_flatten().boxed()))
+}
+
+/// Runs of rows that have few items together, and for a row that has many by itself, rows with some of them each.
+fn parts_to_unnest(batch: RecordBatch, lists: Arc<[usize]>) -> impl Iterator<Item = Result<RecordBatch>> {
+    let others = batch.columns().iter().enumerate().filter(|(at, _)| !lists.contains(at));
+    let most = copies_at_once(copy_bytes(others.map(|(_, column)| column)));
+    // The next row, and how many of its items have been given.
+    let (mut row, mut given) = (0, 0);
+    std::iter::from_fn(move || {
+        let items = |row: usize| lists.iter().map(|&list| items_in(batch.column(list).as_list(), row)).max().unwrap_or(0);
+        let (first, mut count) = (row, 0);
+        while row < batch.num_rows() && count + items(row).max(1) <= most {
+            count += items(row).max(1);
+            row += 1;
+        }
+        if row > first || row == batch.num_rows() {
+            return (row > first).then(|| Ok(batch.slice(first, row - first)));
+        }
+        let part = with_some_items(&batch.slice(row, 1), &lists, given, most);
+        (row, given) = if given + most < items(row) { (row, given + most) } else { (row + 1, 0) };
+        Some(part)
+    })
+}
+
+fn items_in(lists: &ListArray, row: usize) -> usize {
+    if lists.is_valid(row) { lists.value_length(row) as usize } else { 0 }
+}
+
+/// One row, whose lists have at most so many of their items from one on.
+fn with_some_items(row: &RecordBatch, lists: &[usize], from: usize, most: usize) -> Result<RecordBatch> {
+    let mut columns = row.columns().to_vec();
+    for &list in lists {
+        let whole = row.column(list).as_list::<i32>();
+        let (from, to) = (from.min(items_in(whole, 0)), (from + most).min(items_in(whole, 0)));
+        let (item, ..) = whole.clone().into_parts();
+        columns[list] =
+            Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths([to - from]), whole.value(0).slice(from, to - from), None)?);
+    }
+    Ok(RecordBatch::try_new(row.schema(), columns)?)
+}
