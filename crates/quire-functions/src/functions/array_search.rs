@@ -101,7 +101,7 @@ fn positions(call: &Call) -> Result<ArrayRef> {
 pub(super) fn reached(call: &Call) -> Result<ArrayRef> {
     let item = item_of(call.arrays[1].data_type()).cloned().unwrap_or(DataType::Null);
     let refused = || no_function_of("width_bucket", call.fields);
-    let ty = meet(call.fields[0].data_type(), &item).ok_or_else(refused)?;
+    let ty = meet(&item, call.fields[0].data_type()).ok_or_else(refused)?;
     let (arrays, values) = (list_as(call, 1, &ty)?, canonical_array(&values_as(&call.arrays[0], &ty, call.home)?));
     let mut out = vec![];
     for row in call.each_row() {

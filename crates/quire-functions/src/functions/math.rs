@@ -344,7 +344,7 @@ fn buckets() -> Vec<ScalarUDF> {
     vec![Function::udf(
         "width_bucket",
         vec![
-            form(&[Kind::Any, Kind::Array], Gives::Is(Int4), array_search::reached),
+            form(&[Kind::Any, Kind::Searched], Gives::Is(Int4), array_search::reached),
             form(&[Float8, Float8, Float8, Int4], Gives::Is(Int4), |call| {
                 bucket_rows(call, |row, count| {
                     let [value, low, high] = [0, 1, 2].map(|i| call.float8(i).value(row));

@@ -76,7 +76,7 @@ pub(super) enum Kind {
     Any,
     /// An array of anything.
     Array,
-    /// Likewise, or one in quotes, whose type is told by the value that is looked for in it.
+    /// Likewise, or one in quotes, whose type is told by the value that is looked for in it, or by the function.
     Searched,
 }
 
@@ -133,7 +133,15 @@ impl Kind {
             (_, DataType::LargeBinary) => return None,
             // A constant in quotes has no type yet; text is the first guess.
             (Kind::Text, DataType::Utf8) => return Some(1),
-            (_, DataType::Utf8) if !field.metadata().contains_key(quire_types::FIELD_SQL_TYPE) => return Some(5),
+            (_, DataType::Utf8) if !field.metadata().contains_key(quire_types::FIELD_SQL_TYPE) => {
+                return Some(match self {
+                    // Preferred among their kind.
+                    Kind::Float8 | Kind::Inet => 4,
+                    // It would be rounded, and as a numeric of any length it is not.
+                    Kind::Numeric => 7,
+                    _ => 5,
+                });
+            }
             _ => {}
         }
         let number = |whole: Option<u32>, float: Option<u32>, numeric: Option<u32>| {

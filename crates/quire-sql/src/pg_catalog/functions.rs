@@ -17,7 +17,7 @@ use crate::names::extension_functions;
 use crate::names::materialized_views::query_of;
 use crate::names::user_types;
 use crate::pg_catalog::object_names::with_constants_named;
-use crate::pg_catalog::udf::{Body, argument, flag, list_of, oids, ordinals, register_all, repeat, text_of, truths, wrong_argument};
+use crate::pg_catalog::udf::{Body, argument, flags, list_of, oids, ordinals, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{
     comments, constraints, deparse, indexes, partitions, policies, procs, routines, sizes, triggers, types, updatable, viewdef,
@@ -191,12 +191,13 @@ fn described_by(
     let number = args.get(1).filter(|a| a.data_type().is_numeric()).map(|a| cast(a, &DataType::Int64)).transpose();
     let number = number.map_err(wrong_argument)?;
     let number = number.as_ref().map(|n| n.as_primitive::<Int64Type>());
+    let is_pretty = flags(args, args.len().max(2) - 1)?;
     let text: StringArray = oids
         .iter()
         .enumerate()
         .map(|(row, oid)| {
             let number = number.filter(|n| n.is_valid(row)).map(|n| n.value(row));
-            let text = of(&seen, oid?, Asked { number, pretty: flag(args, 1, row) || flag(args, 2, row) })?;
+            let text = of(&seen, oid?, Asked { number, pretty: is_pretty(row) })?;
             Some(user_types::named(seen.catalog, seen.path, extension_functions::with_schemas(seen.catalog, seen.path, text)))
         })
         .collect();
@@ -250,10 +251,11 @@ fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     let relations = relations.as_primitive::<Int64Type>();
     let scope = cell.get();
     let (seen, catalog) = (Seen::of(&scope, &path), &scope.catalog);
+    let is_pretty = flags(args, 2)?;
     let shown = texts.as_string::<i32>().iter().enumerate().map(|(row, text)| {
         let text = text?;
         let is_bound = text == "DEFAULT" || text.starts_with("FOR VALUES ");
-        let text = match flag(args, 2, row) && !is_bound {
+        let text = match is_pretty(row) && !is_bound {
             true => {
                 let id = u32::try_from(relations.value(row)).unwrap_or_default();
                 deparse::pretty(text, catalog.tables.get(&TableId(id)).map(AsRef::as_ref))
@@ -291,8 +293,9 @@ fn table_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Arr
 fn relation_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let oids = oids(&Seen::of(&scope, &[]), argument(args, 0)?)?;
+    let with_triggers = flags(args, 1)?;
     let events = |(row, oid): (usize, Option<i64>)| {
-        Some(u32::try_from(oid?).map_or(0, |id| updatable::relation_events(TableId(id), flag(args, 1, row), &scope.catalog)))
+        Some(u32::try_from(oid?).map_or(0, |id| updatable::relation_events(TableId(id), with_triggers(row), &scope.catalog)))
     };
     Ok(Arc::new(oids.iter().enumerate().map(events).collect::<Int32Array>()))
 }
@@ -302,12 +305,13 @@ fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
     let oids = oids(&Seen::of(&scope, &[]), argument(args, 0)?)?;
     let numbers = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
     let numbers = numbers.as_primitive::<Int64Type>();
+    let with_triggers = flags(args, 2)?;
     let takes = |(row, oid): (usize, Option<i64>)| {
         let (id, number) = (oid?, numbers.is_valid(row).then(|| numbers.value(row))?);
         let Ok(id) = u32::try_from(id).map(TableId) else { return Some(false) };
         // System columns take nothing.
         let Some(column) = usize::try_from(number - 1).ok() else { return Some(false) };
-        let triggers = flag(args, 2, row);
+        let triggers = with_triggers(row);
         Some(match scope.catalog.views.get(&id) {
             Some(view) => updatable::is_updatable_column(view, column, triggers, &scope.catalog),
             None => updatable::relation_events(id, triggers, &scope.catalog) != 0,

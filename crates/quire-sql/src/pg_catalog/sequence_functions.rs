@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, StringArray};
-use arrow::compute::{CastOptions, cast, cast_with_options};
+use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
 use quire_functions::quoted;
@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_named;
-use crate::pg_catalog::udf::{argument, register_function, text_of};
+use crate::pg_catalog::udf::{argument, read_as, register_function, text_of};
 use crate::syntax::ast::object_name;
 use crate::transaction::scope::ScopeCell;
 
@@ -58,12 +58,6 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         Ok(Arc::new(values.collect::<Int64Array>()))
     });
     add("pg_get_serial_sequence", DataType::Utf8, serial_sequence);
-}
-
-/// An argument in the type that it is to have: a constant in quotes comes as a text.
-fn read_as(given: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
-    cast_with_options(given, &ty.arrow(), &CastOptions { safe: false, ..CastOptions::default() })
-        .map_err(|error| SqlError::new("22P02", format!("invalid input syntax for type {}", ty.name())).with_detail(error.to_string()))
 }
 
 /// The sequences that the first argument names, by oid or by name.

@@ -14,7 +14,7 @@ use quire_types::{Notification, SqlType, row_types_named_in};
 
 use crate::SqlError;
 use crate::base::as_of;
-use crate::pg_catalog::udf::{Body, argument, describe, flag, nothing, register_all, register_function, repeat, text_of, truths};
+use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, register_function, repeat, text_of, truths};
 use crate::postgres::builtin_types::row_type_name;
 use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::transaction::scope::ScopeCell;
@@ -114,14 +114,14 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 }
 
 fn current_setting(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
-    let names = text_of(argument(args, 0)?)?;
+    let (names, may_be_missing) = (text_of(argument(args, 0)?)?, flags(args, 1)?);
     let settings = cell.settings().lock();
     let mut out = vec![];
     for (row, name) in names.as_string::<i32>().iter().enumerate() {
         out.push(match name.map(|name| settings.shown(name)) {
             None => None,
             Some(Ok(value)) => Some(value),
-            Some(Err(_)) if flag(args, 1, row) => None,
+            Some(Err(_)) if may_be_missing(row) => None,
             Some(Err(error)) => return Err(error),
         });
     }
@@ -130,12 +130,13 @@ fn current_setting(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Arra
 
 fn set_config(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (names, values) = (text_of(argument(args, 0)?)?, text_of(argument(args, 1)?)?);
+    let is_local = flags(args, 2)?;
     let mut settings = cell.settings().lock();
     let mut out = vec![];
     for (row, (name, value)) in names.as_string::<i32>().iter().zip(values.as_string::<i32>()).enumerate() {
         let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
         match value {
-            Some(value) if flag(args, 2, row) => settings.set_local(name, value)?,
+            Some(value) if is_local(row) => settings.set_local(name, value)?,
             Some(value) => settings.set(name, value)?,
             None => settings.reset(Some(name))?,
         }
@@ -153,9 +154,9 @@ fn existing_path(cell: &ScopeCell) -> Vec<String> {
 }
 
 fn current_schemas(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
-    let path = existing_path(cell);
+    let (path, with_implied) = (existing_path(cell), flags(args, 0)?);
     let lists = (0..rows).map(|row| {
-        let implied = flag(args, 0, row) && !path.iter().any(|s| s == "pg_catalog");
+        let implied = with_implied(row) && !path.iter().any(|s| s == "pg_catalog");
         implied.then(|| "pg_catalog".to_string()).into_iter().chain(path.iter().cloned()).collect::<Vec<_>>()
     });
     let mut builder = ListBuilder::new(StringBuilder::new());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array, ListArray, StringArray, StringViewArray};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::cast;
+use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
@@ -79,9 +79,17 @@ pub(crate) fn describe(args: &[ArrayRef], of: impl Fn(i64) -> Option<String>) ->
     Ok(Arc::new(numbers.as_primitive::<Int64Type>().iter().map(|n| of(n?)).collect::<StringArray>()))
 }
 
-pub(crate) fn flag(args: &[ArrayRef], position: usize, row: usize) -> bool {
-    let Some(array) = args.get(position) else { return false };
-    array.as_boolean_opt().is_some_and(|b| b.is_valid(row) && b.value(row))
+/// An argument in the type that it is to have: a constant in quotes comes as a text.
+pub(crate) fn read_as(given: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
+    cast_with_options(given, &ty.arrow(), &CastOptions { safe: false, ..CastOptions::default() })
+        .map_err(|error| SqlError::new("22P02", format!("invalid input syntax for type {}", ty.name())).with_detail(error.to_string()))
+}
+
+/// Whether an argument is there and true, by the row.
+pub(crate) fn flags(args: &[ArrayRef], position: usize) -> Result<impl Fn(usize) -> bool, SqlError> {
+    let given = args.get(position).filter(|given| !given.data_type().is_numeric());
+    let flags = given.map(|given| read_as(given, SqlType::Bool)).transpose()?;
+    Ok(move |row| flags.as_ref().is_some_and(|flags| flags.is_valid(row) && flags.as_boolean().value(row)))
 }
 
 /// `void` for each row, NULL where that is so.
