@@ -43,9 +43,15 @@ async fn long_arrays_make_a_big_load() -> Result<()> {
 async fn a_long_array_is_copied_for_a_few_rows_at_a_time() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "256MiB").start().await?;
     let client = quire.connect().await?;
-    let long = "(SELECT array_agg(i::bigint ORDER BY i) AS long FROM generate_series(1, 15000) AS s(i)) AS a";
-    for beside in ["unnest(long) AS x", "unnest(long) AS x WHERE long[x] <> 0", "generate_series(1, 15000) AS x"] {
-        let sum = lines(&client, &format!("SELECT sum(long[x]) FROM {long}, {beside}")).await?;
+    let long = "(SELECT i % 1 AS k, array_agg(i::bigint ORDER BY i) AS long FROM generate_series(1, 15000) AS s(i) GROUP BY 1) AS a";
+    for beside in [
+        ", unnest(long) AS x",
+        ", unnest(long) AS x WHERE long[x] <> 0",
+        ", generate_series(1, 15000) AS x",
+        "JOIN generate_series(1, 15000) AS x ON k = x / 20000",
+        "LEFT JOIN generate_series(1, 15000) AS x ON k < x",
+    ] {
+        let sum = lines(&client, &format!("SELECT sum(long[x]) FROM {long} {beside}")).await?;
         ensure!(sum == ["112507500"], "{beside}: {sum:?}");
         let mib = quire.process().most_resident_bytes()? >> 20;
         ensure!(mib < 800, "{beside}: the process has had {mib} MiB");

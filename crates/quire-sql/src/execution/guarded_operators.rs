@@ -44,7 +44,7 @@ use quire_types::bytes_of_rows;
 use quire_walk::Walk;
 
 use crate::execution::searching_join;
-use changed_input::{changed, with_inputs};
+use changed_input::{changed, in_batches_of, with_inputs};
 use window_rows::{Account, Accounts, Keeps, counted, keys_of_earlier_frames};
 
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
@@ -151,16 +151,24 @@ pub(crate) struct AttendedExec {
     keeps: Option<(Keeps, Accounts)>,
     /// Whether its rows pass [`few_buffers`] on their way in and out.
     has_few_buffers: bool,
+    /// For the sake of [`copied_arrays`].
+    has_small_batches: bool,
 }
 
 impl AttendedExec {
     fn new(operator: Arc<dyn ExecutionPlan>, keeps: Option<Keeps>) -> Result<AttendedExec> {
         let has_few_buffers = few_buffers::are_needed(operator.as_ref());
         if keeps.is_none() && !has_few_buffers {
-            let replaced =
-                replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator)).or(copied_arrays::in_parts(&operator)?);
-            let runs = replaced.map_or_else(|| once::asking_once(operator.clone()), Ok)?;
-            return Ok(AttendedExec { runs, operator, keeps: None, has_few_buffers });
+            let replaced = replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator));
+            let has_small_batches = replaced.is_none() && copied_arrays::joins_gathered(operator.as_ref());
+            let runs = match replaced {
+                Some(replaced) => replaced,
+                None => {
+                    let once = once::asking_once(operator.clone())?;
+                    copied_arrays::in_parts(&once)?.unwrap_or(once)
+                }
+            };
+            return Ok(AttendedExec { runs, operator, keeps: None, has_few_buffers, has_small_batches });
         }
         let keeps = keeps.map(|keeps| (keeps, Accounts::default()));
         let guarded = |input: &Arc<dyn ExecutionPlan>| {
@@ -175,10 +183,11 @@ impl AttendedExec {
             if has_few_buffers { changed(&input, |_, rows| few_buffers::of_rows(rows)) } else { input }
         };
         let runs = with_inputs(&operator, operator.children().into_iter().map(guarded).collect())?;
-        Ok(AttendedExec { operator, runs, keeps, has_few_buffers })
+        Ok(AttendedExec { operator, runs, keeps, has_few_buffers, has_small_batches: false })
     }
 
     fn rows(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let context = if self.has_small_batches { in_batches_of(copied_arrays::JOINED_ROWS, context) } else { context };
         let rows = with_pauses(self.runs.execute(partition, context)?);
         Ok(if self.has_few_buffers { few_buffers::of_rows(rows) } else { rows })
     }
@@ -248,7 +257,9 @@ impl ExecutionPlan for AttendedExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some((keeps, accounts)) = &self.keeps else {
             let rows = self.rows(partition, context)?;
-            return Ok(if self.operator.is::<CrossJoinExec>() { few_rows::together(rows) } else { rows });
+            let may_be_few =
+                self.has_small_batches || self.operator.is::<CrossJoinExec>() || copied_arrays::is_filter_of_parts(self.operator.as_ref());
+            return Ok(if may_be_few { few_rows::together(rows) } else { rows });
         };
         let found = self.schema().fields().len().saturating_sub(self.children().iter().map(|input| input.schema().fields().len()).sum());
         let reserved = MemoryConsumer::new(format!("{}[{partition}]", self.name())).register(context.memory_pool());

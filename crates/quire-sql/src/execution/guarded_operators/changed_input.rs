@@ -11,6 +11,8 @@ use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
 };
 
+use crate::execution::task_context::of_parts;
+
 type Change = dyn Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync;
 
 /// `change` is given each partition's number and rows. It keeps their order.
@@ -19,6 +21,12 @@ pub(super) fn changed(
     change: impl Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync + 'static,
 ) -> Arc<dyn ExecutionPlan> {
     Arc::new(ChangedExec { input: input.clone(), change: Arc::new(change) })
+}
+
+/// What an operator over such inputs is run with to give batches of so many rows. Its inputs are still run with `context`.
+pub(super) fn in_batches_of(rows: usize, context: Arc<TaskContext>) -> Arc<TaskContext> {
+    let config = context.session_config().clone().with_batch_size(rows.min(context.session_config().batch_size()));
+    of_parts(context.session_id(), context.runtime_env(), config.with_extension(context))
 }
 
 /// The operator over inputs that have the properties of its own.
@@ -61,6 +69,7 @@ impl ExecutionPlan for ChangedExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let context = context.session_config().get_extension::<TaskContext>().unwrap_or(context);
         Ok((self.change)(partition, self.input.execute(partition, context)?))
     }
 }

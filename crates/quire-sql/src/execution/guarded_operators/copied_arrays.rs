@@ -1,5 +1,8 @@
 //! Rows cannot share an array, so a product and `unnest` copy it for each row that they make of its row. With 40,000 items beside each of its items
 //! that is 25 GB in one batch. So they are given their rows in parts, of which the copies are few megabytes.
+//!
+//! Other joins fill their batches whatever they are given, and how full is said before they see a row. So theirs are small where arrays may be
+//! long: those that an aggregate has gathered.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,9 +12,10 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::CrossJoinExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -24,6 +28,8 @@ use super::changed_input::{changed, with_inputs};
 
 /// Of the copies in one batch.
 const COPIES_BYTES_MAX: usize = 16 << 20;
+/// Of a join's batches with gathered arrays.
+pub(super) const JOINED_ROWS: usize = 32;
 
 /// What a copy of the widest of some rows takes beyond what every row has, at the most that an item does.
 pub(crate) fn copy_bytes<'a>(columns: impl IntoIterator<Item = &'a ArrayRef>) -> usize {
@@ -46,8 +52,19 @@ fn has_copies(input: &Arc<dyn ExecutionPlan>, but: &[usize]) -> bool {
     input.schema().fields().iter().enumerate().any(|(at, field)| !but.contains(&at) && is_copied(field.data_type()))
 }
 
-fn as_product(operator: &dyn ExecutionPlan) -> Option<&CrossJoinExec> {
-    operator.downcast_ref::<CrossJoinExec>().filter(|join| has_copies(join.left(), &[]))
+fn is_copying_product(operator: &dyn ExecutionPlan) -> bool {
+    operator.downcast_ref::<CrossJoinExec>().is_some_and(|join| has_copies(join.left(), &[]))
+}
+
+/// Whether it is a join with a condition, of which a side has gathered arrays.
+pub(super) fn joins_gathered(operator: &dyn ExecutionPlan) -> bool {
+    (operator.is::<HashJoinExec>() || operator.is::<NestedLoopJoinExec>() || operator.is::<SortMergeJoinExec>())
+        && operator.children().iter().any(|side| has_gathered(side.as_ref()))
+}
+
+fn has_gathered(operator: &dyn ExecutionPlan) -> bool {
+    operator.schema().fields().iter().any(|field| matches!(field.data_type(), DataType::List(_)))
+        && (operator.is::<AggregateExec>() || operator.children().iter().any(|input| has_gathered(input.as_ref())))
 }
 
 /// With the places of the lists that it takes apart.
@@ -64,7 +81,14 @@ fn as_unnest(operator: &dyn ExecutionPlan) -> Option<(&UnnestExec, Arc<[usize]>)
 fn gives_parts(operator: &dyn ExecutionPlan) -> bool {
     let passes = operator.is::<ProjectionExec>() || operator.is::<FilterExec>() || operator.is::<RepartitionExec>();
     operator.schema().fields().iter().any(|field| field.data_type().is_nested())
-        && (as_product(operator).is_some() || as_unnest(operator).is_some() || passes && gives_parts(operator.children()[0].as_ref()))
+        && (is_copying_product(operator)
+            || joins_gathered(operator)
+            || as_unnest(operator).is_some()
+            || passes && gives_parts(operator.children()[0].as_ref()))
+}
+
+pub(super) fn is_filter_of_parts(operator: &dyn ExecutionPlan) -> bool {
+    operator.is::<FilterExec>() && gives_parts(operator)
 }
 
 /// What runs for a filter, or for what deals batches out to more partitions, that would put the parts together again.
@@ -78,10 +102,15 @@ pub(super) fn kept_apart(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn 
     UnionExec::try_new(vec![exchange.input().clone(), Arc::new(EmptyExec::new(operator.schema()).with_partitions(more))]).map(Some)
 }
 
-/// What runs for a product or `unnest` that has columns to copy.
+/// What runs for a product or `unnest` that has columns to copy, and for a join of gathered arrays.
 pub(super) fn in_parts(operator: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    if let Some(join) = as_product(operator.as_ref()) {
-        return with_inputs(operator, sides(join)).map(Some);
+    if let [left, right] = operator.children()[..] {
+        let inputs = match joins_gathered(operator.as_ref()) {
+            true if !operator.is::<NestedLoopJoinExec>() => vec![changed(left, |_, rows| rows), changed(right, |_, rows| rows)],
+            false if !is_copying_product(operator.as_ref()) => return Ok(None),
+            _ => sides(left, right),
+        };
+        return with_inputs(operator, inputs).map(Some);
     }
     let Some((unnest, lists)) = as_unnest(operator.as_ref()) else { return Ok(None) };
     let input = changed(unnest.input(), move |_, rows| {
@@ -91,18 +120,18 @@ pub(super) fn in_parts(operator: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<d
     with_inputs(operator, vec![input]).map(Some)
 }
 
-/// A product has all of its left side before it asks for the right one, and gives a batch for each left row and right batch.
-fn sides(join: &CrossJoinExec) -> Vec<Arc<dyn ExecutionPlan>> {
+/// A product or a nested loop has all of its left side before it asks for the right one, and makes a batch for each left row and right batch.
+fn sides(left: &Arc<dyn ExecutionPlan>, right: &Arc<dyn ExecutionPlan>) -> Vec<Arc<dyn ExecutionPlan>> {
     let widest = Arc::new(AtomicUsize::new(0));
     let found = widest.clone();
-    let left = changed(join.left(), move |_, rows| {
+    let left = changed(left, move |_, rows| {
         let (schema, found) = (rows.schema(), found.clone());
         let measured = rows.inspect_ok(move |batch| {
             found.fetch_max(copy_bytes(batch.columns()), Ordering::Relaxed);
         });
         Box::pin(RecordBatchStreamAdapter::new(schema, measured))
     });
-    let right = changed(join.right(), move |_, rows| {
+    let right = changed(right, move |_, rows| {
         let widest = widest.clone();
         each_in_parts(rows, move |batch| {
             let (rows, most) = (batch.num_rows(), copies_at_once(widest.load(Ordering::Relaxed)));

@@ -1,5 +1,5 @@
-//! A product gives a batch for each row of one side, which may have a handful of rows. Those above it take their time for each batch, and count
-//! the whole page that its texts are in for each. So such batches are put together.
+//! A product gives a batch for each row of one side, which may have a handful of rows; so may those of [`super::copied_arrays`].
+//! Those above take their time for each batch, and count the whole page that its texts are in for each. So such batches are put together.
 
 use std::task::Poll;
 
@@ -29,7 +29,7 @@ pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBat
         let (mut small, mut count, mut bytes) = (vec![], 0, 0);
         while count < ROWS_MAX && bytes < BYTES_MAX && behind.is_none() {
             match rows.poll_next_unpin(context) {
-                Poll::Ready(Some(Ok(batch))) if batch.num_rows() < FEW => {
+                Poll::Ready(Some(Ok(batch))) if batch.num_rows() < FEW && bytes_of_rows(&batch) < BYTES_MAX => {
                     count += batch.num_rows().max(1);
                     bytes += bytes_of_rows(&batch);
                     small.push(batch);
