@@ -1,9 +1,10 @@
 //! Which columns determine others: what schemas say of it is made to hold, before rules that rely on it.
 //!
 //! A schema has dependencies: a table's key determines the table's columns, what a query groups by determines a row of the result. Rules leave
-//! out of GROUP BY and ORDER BY what others determine, and DISTINCT where rows differ in any case. DataFusion makes too much of them in two places.
+//! out of GROUP BY and ORDER BY what others determine, and DISTINCT where rows differ in any case. DataFusion makes too much of them in three places.
 //! A dependency of what is grouped is one of the result with all of its columns, if it is grouped by what determines: of `GROUP BY a.id, b.s` from
-//! a product it is that `a.id` alone tells a row. And UNNEST has the keys of its input, whose rows it repeats.
+//! a product it is that `a.id` alone tells a row. And UNNEST has the keys of its input, whose rows it repeats. And what holds of a
+//! LATERAL subquery for one row around it is taken to hold for all.
 //!
 //! Schemas are made again by many rules, so they are looked at each time. Where something does not hold, the schemas from there up to the next
 //! grouping have no dependencies: almost no query gets so far, and one that does has them sorted or grouped by a column more.
@@ -41,11 +42,26 @@ pub fn with_true_dependencies(plan: LogicalPlan) -> Result<LogicalPlan> {
     if contains(&plan, has_untrue) { corrected(plan).map(|corrected| corrected.data) } else { Ok(plan) }
 }
 
+/// The plan of a LATERAL subquery, whose rows have no dependencies.
+pub fn without_dependencies(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if plan.schema().functional_dependencies().is_empty() {
+        return Ok(plan);
+    }
+    // An alias is made anew over its input.
+    let mut plan = match plan {
+        LogicalPlan::Projection(_) => plan,
+        other => other.map_children(|input| without_dependencies(input).map(Transformed::yes))?.data,
+    };
+    without_untrue(&mut plan)?;
+    Ok(plan)
+}
+
 /// Whether a node's schema has dependencies that its input's do not bear out.
 fn has_untrue(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Aggregate(aggregate) => aggregate.schema.functional_dependencies().iter().any(|known| !holds(known, aggregate)),
         LogicalPlan::Unnest(unnest) => !unnest.schema.functional_dependencies().is_empty(),
+        LogicalPlan::Subquery(lateral) => !lateral.outer_ref_columns.is_empty() && !plan.schema().functional_dependencies().is_empty(),
         LogicalPlan::RecursiveQuery(query) => !query.schema.functional_dependencies().is_empty(),
         _ => false,
     }

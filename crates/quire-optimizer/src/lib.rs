@@ -32,7 +32,7 @@ pub use passes::optimizer_rules;
 
 mod dependencies;
 mod distinct_on;
-pub use dependencies::with_true_dependencies;
+pub use dependencies::{with_true_dependencies, without_dependencies};
 
 mod contains;
 pub use contains::{contains_expression, contains_node, has_expression};

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use datafusion::common::Result;
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::sql::sqlparser::ast::TableFactor;
-use quire_optimizer::with_true_dependencies;
+use quire_optimizer::{with_true_dependencies, without_dependencies};
 
 use crate::planner::volatile_values::Copies;
 use crate::planner::{set_operations, unnested_arrays};
@@ -31,6 +31,7 @@ impl RelationPlanner for TrueRelations {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
         let is_with_query = matches!(&relation, TableFactor::Table { name, .. } if name.0.len() == 1);
+        let is_lateral = matches!(relation, TableFactor::Derived { lateral: true, .. });
         self.is_asked.store(true, Ordering::Relaxed);
         let plan = context.plan(relation);
         self.is_asked.store(false, Ordering::Relaxed);
@@ -39,7 +40,8 @@ impl RelationPlanner for TrueRelations {
         }
         let plan = if is_with_query { self.copies.of_named(plan?)? } else { plan? };
         // The plan has its alias already.
-        let planned = PlannedRelation::new(with_true_dependencies(set_operations::apply(plan)?)?, None);
+        let plan = with_true_dependencies(set_operations::apply(plan)?)?;
+        let planned = PlannedRelation::new(if is_lateral { without_dependencies(plan)? } else { plan }, None);
         Ok(RelationPlanning::Planned(Box::new(planned)))
     }
 }
