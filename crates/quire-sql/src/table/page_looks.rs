@@ -9,14 +9,14 @@ use quire_types::PageId;
 /// all at once.
 const LOOKS_MIN: u32 = 32;
 const LOOKS_MAX: u32 = 256;
-/// To read and decode a whole page takes as long as for so many strips.
+/// After so many looks into its strips a page counts as one in use, which is worth its memory.
 const STRIP_LOOKS: u32 = 16;
 /// Fewer values are sorted in a few milliseconds.
 const QUICK_ROWS_MAX: usize = 32_768;
 /// Pages that are counted for, at some 40 bytes each; then all begin anew.
 const PAGES_MAX: usize = 100_000;
 
-/// How often pages were gone through since they last had an index made.
+/// How often pages were looked into since they were last due.
 #[derive(Default)]
 pub(crate) struct PageLooks(Mutex<HashMap<PageId, u32>>);
 

@@ -67,7 +67,7 @@ fn has_gathered(operator: &dyn ExecutionPlan) -> bool {
         && (operator.is::<AggregateExec>() || operator.children().iter().any(|input| has_gathered(input.as_ref())))
 }
 
-/// With the places of the lists that it takes apart.
+/// An `unnest` that has columns to copy, with the places of the lists that it takes apart.
 fn as_unnest(operator: &dyn ExecutionPlan) -> Option<(&UnnestExec, Arc<[usize]>)> {
     let unnest = operator.downcast_ref::<UnnestExec>()?;
     let lists: Arc<[usize]> = unnest.list_column_indices().iter().map(|list| list.index_in_input_schema).collect();

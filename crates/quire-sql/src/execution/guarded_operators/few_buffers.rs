@@ -1,5 +1,6 @@
 //! Windows and aggregates take arrays and rows one by one, and put their results together likewise. With texts within, each lists all buffers of its
-//! batch: 20,000 rows would take minutes and gigabytes. So what goes into such an operator and what comes out has few.
+//! batch: time and memory would grow with the square of the rows.
+//! So what goes into such an operator and what comes out has few.
 
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
