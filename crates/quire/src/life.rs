@@ -41,9 +41,9 @@ impl ComputeThreads {
     /// Runs a node to its end, and ends the threads.
     pub(crate) fn run<T>(self, node: impl Future<Output = T>) -> T {
         let result = self.serving.block_on(node);
-        // Who waits for statements goes first.
-        end(self.serving);
+        // No connection is left to wait for work. What goes on by itself, such as a read of a page, has its timers with the threads that serve.
         end(self.working);
+        end(self.serving);
         result
     }
 }
