@@ -95,6 +95,7 @@ async fn marks_and_names_of_encodings_are_heeded() -> Result<()> {
         ("(FORMAT CSV, HEADER MATCH)", "\u{feff}id,name\n1,Zoë\n".as_bytes(), "1:Zoë"),
         ("CSV HEADER", &little, "1:Zoë €"),
         ("CSV HEADER", &big, "1:Zoë €"),
+        ("CSV HEADER", &utf16("\u{feff}id,name\r1,Zoë €\r", u16::to_le_bytes), "1:Zoë €"),
         ("CSV HEADER", &unmarked, looks),
         ("CSV", b"1,Zo\xeb\n", other),
         ("(FORMAT CSV, ENCODING 'LATIN1')", b"1,Zo\xeb\n", "1:Zoë"),
@@ -104,6 +105,15 @@ async fn marks_and_names_of_encodings_are_heeded() -> Result<()> {
         ("(FORMAT CSV, ENCODING 'utf-16')", b"1,a\n", "22023 argument to option \"encoding\" must be a valid encoding name"),
     ];
     check(&client, "people", cases).await
+}
+
+#[tokio::test]
+async fn years_of_two_digits_are_those_around_ours() -> Result<()> {
+    let (_quire, client) = tables().await?;
+    client
+        .batch_execute("CREATE TABLE days (id int, day date, name text GENERATED ALWAYS AS ((day - date '1999-01-01')::text) STORED)")
+        .await?;
+    check(&client, "days", &[("CSV", b"1,12/31/99\n2,08-Jan-99\n3,1/2/00\n", "1:364 2:7 3:366")]).await
 }
 
 #[tokio::test]
