@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from hashlib import md5
 
 
 @dataclass(frozen=True)
@@ -136,6 +137,9 @@ CASES = [
         f"SELECT code FROM large WHERE id = {i * ROW_GROUP + 77}" for i in range(n)
     ], restarted=True, grows=False),
     Case("first lookup by text in as many", LARGE_ROWS // ROW_GROUP, lambda n: [
+        f"SELECT id FROM large WHERE code = '{md5(str(i * ROW_GROUP + 77).encode()).hexdigest()}'" for i in range(n)
+    ], restarted=True, grows=False),
+    Case("first lookup by a computed text, with a plan", LARGE_ROWS // ROW_GROUP, lambda n: [
         f"SELECT id FROM large WHERE code = md5('{i * ROW_GROUP + 77}')" for i in range(n)
     ], restarted=True, grows=False),
 ]

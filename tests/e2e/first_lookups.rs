@@ -19,7 +19,7 @@ async fn loaded() -> Result<Cluster> {
             "CREATE TABLE by_number (id bigint PRIMARY KEY, code text UNIQUE, tags text[], kind int);
              CREATE TABLE by_text (code text PRIMARY KEY, id int);
              CREATE TABLE by_both (tenant int, id bigint, code text, PRIMARY KEY (tenant, id));
-             CREATE TABLE sealed (id bigint PRIMARY KEY, code text)",
+             CREATE TABLE sealed (id bigint PRIMARY KEY, code text UNIQUE)",
         )
         .await?;
     for insert in [
@@ -56,6 +56,10 @@ async fn rows_are_found(cluster: &Cluster) -> Result<()> {
             (format!("SELECT code FROM by_both WHERE tenant = {} AND id = {i}", i % 2), vec![code.clone()]),
             (format!("SELECT code FROM by_both WHERE tenant = {} AND id = {i}", 1 - i % 2), vec![]),
             (format!("SELECT code FROM sealed WHERE id = {i}"), vec![code.clone()]),
+            (format!("SELECT id FROM by_number WHERE code = '{code}'"), vec![i.to_string()]),
+            (format!("SELECT id + 1 FROM sealed WHERE code IN (md5('{i}'), 'none') LIMIT 21"), vec![(i + 1).to_string()]),
+            (format!("SELECT upper(tags[1]) FROM by_number WHERE id = {i} AND kind < 3"), vec![code.to_uppercase()]),
+            (format!("SELECT count(*) FROM by_number WHERE id = {i} AND kind > 2"), vec!["0".to_string()]),
         ] {
             let found = lines(&client, &sql).await?;
             ensure!(found == expected, "{sql}: {found:?}");
@@ -86,6 +90,43 @@ async fn rows_are_found_in_strips_and_changed() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_unique_key_is_looked_for_without_its_column() -> Result<()> {
+    /// A third of the column of codes.
+    const BYTES_MAX: u64 = ROWS * 32 / 3;
+    let mut cluster = loaded().await?;
+    let client = cluster.connect(0).await?;
+    client.batch_execute("DELETE FROM by_number WHERE id = 9; DELETE FROM sealed WHERE id = 9").await?;
+    for table in ["by_number", "sealed"] {
+        for (sql, expected) in [
+            (format!("SELECT id FROM {table} WHERE code = '8f14e45fceea167a5a36dedd4bea2543'"), "7"),
+            (format!("SELECT max(id) FROM {table} WHERE code IN (md5('140000'), md5('8'), md5('70007'))"), "140000"),
+            (format!("SELECT length(code) FROM {table} WHERE id = 140000 LIMIT 21"), "32"),
+            (format!("SELECT count(*) FROM {table} WHERE code = md5('9')"), "0"),
+            (format!("INSERT INTO {table} (id, code) VALUES (-1, md5('70000')) ON CONFLICT DO NOTHING RETURNING id"), ""),
+            (format!("INSERT INTO {table} (id, code) VALUES (-2, md5('none')) RETURNING id"), "-2"),
+            (format!("DELETE FROM {table} WHERE code = md5('66000') AND id > 0 RETURNING id"), "66000"),
+        ] {
+            // Strips that a busy machine gives late are raced by whole pages: the least of some tries counts.
+            let mut bytes = vec![];
+            while bytes.len() < 20 && bytes.iter().all(|bytes| *bytes > BYTES_MAX) {
+                forget(&mut cluster, true).await?;
+                let client = cluster.connect(0).await?;
+                client.batch_execute("BEGIN").await?;
+                let found = lines(&client, &sql).await?.concat();
+                ensure!(found == expected, "{sql}: {found}");
+                bytes.push(program::metric(&cluster.compute(0).metrics().await?, "quire_cache_remote_bytes_total", &[]));
+            }
+            ensure!(bytes.iter().any(|bytes| *bytes <= BYTES_MAX), "{sql}: {bytes:?} bytes");
+        }
+    }
+    forget(&mut cluster, true).await?;
+    let explain = "EXPLAIN (ANALYZE, BUFFERS) SELECT id FROM by_number WHERE code = md5('7')";
+    let plan = lines(&cluster.connect(0).await?, explain).await?.join("\n");
+    ensure!(plan.contains("by_number_code_key") && plan.contains(" read="), "{plan}");
+    cluster.stop().await
+}
+
+#[tokio::test]
 async fn pages_in_caches_serve_lookups_without_the_object_store() -> Result<()> {
     let mut cluster = loaded().await?;
     cluster.allow_log("cannot read strips, reading whole pages");
@@ -104,4 +145,18 @@ async fn pages_in_caches_serve_lookups_without_the_object_store() -> Result<()> 
         rows_are_found(&cluster).await?;
     }
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_node_stops_without_a_word_while_pages_are_on_their_way() -> Result<()> {
+    let mut cluster = loaded().await?;
+    forget(&mut cluster, true).await?;
+    let client = cluster.connect(0).await?;
+    client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT max(kind) FROM by_number; SET statement_timeout = 200").await?;
+    cluster.storage(0).pause()?;
+    let late = client.batch_execute("SELECT count(DISTINCT code) FROM by_number").await.err();
+    ensure!(late.as_ref().and_then(|error| error.code()) == Some(&SqlState::QUERY_CANCELED), "{late:?}");
+    cluster.compute(0).stop().await?;
+    cluster.storage(0).resume()?;
+    cluster.compute(0).check_log()
 }

@@ -51,7 +51,7 @@ impl ScanCounters {
     }
 
     /// A page was had: `moved` bytes, encoded, or from memory.
-    pub(crate) fn page(&self, tier: Tier, moved: u64, page: &dyn Array) {
+    pub fn page(&self, tier: Tier, moved: u64, page: &dyn Array) {
         match tier {
             Tier::Memory => {
                 self.pages_memory.fetch_add(1, Ordering::Relaxed);

@@ -8,13 +8,13 @@
 //! morsels from one queue (work sharing); for each, pruning by statistics with the predicates as they are *now* (dynamic filters
 //! sharpen while the query runs), then filter columns, then the mask, then the remaining columns only if rows survive. Where a predicate
 //! compares a column that an index begins with, and the order of its page finds few rows, only these are looked at; likewise
-//! where only the [`FirstRows`] in that order are wanted. Where the keys of a
+//! where only the [`FirstRows`] in that order are wanted. A few values of a unique key are read by a [`KeyReader`], without whole pages. Where the keys of a
 //! join's other side are known ([`BuildKeys`]), they stand for the join's filter. Who wants rows in the order of the clustering key has
 //! partitions take [`KeyRanges`] instead of morsels.
 #![forbid(unsafe_code)]
 
 mod source;
-pub use source::{ColumnSource, RowFinder, ScanError, TakenMember, Tier};
+pub use source::{ColumnSource, KeyRead, KeyReader, RowFinder, ScanError, TakenMember, Tier};
 
 mod order;
 pub use order::Order;

@@ -30,6 +30,7 @@ use crate::spec::is_dynamic;
 use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpec, Tier};
 
 mod by_index;
+mod by_key;
 mod documents;
 mod first_rows;
 mod member_bounds;
@@ -454,6 +455,9 @@ impl Reader {
         if scan.is_pruned(segment, row_group)? {
             ScanCounters::add(&scan.counters.row_groups_pruned, usize::from(part.is_first()));
             return Ok(());
+        }
+        if let Some(sought) = scan.sought_keys(segment, row_group, part)? {
+            return Box::pin(self.by_keys(sought, segment, (row_group, first_row))).await;
         }
         let mut columns = HashMap::with_capacity(scan.filter_columns.len() + scan.payload_columns.len());
         let wanted = scan.positions(segment, row_group, part, &mut columns).await?;

@@ -22,6 +22,8 @@ use crate::{Order, ScanError, datum_scalar};
 const VALUES_MAX: usize = 1024;
 /// Values of a dynamic filter that are looked for where that takes an order that somebody has to make.
 const DYNAMIC_VALUES_MAX: usize = 16;
+/// Values of a unique key whose rows are read by themselves, one row group after the other. For more, pages are asked for ahead.
+const KEYS_MAX: usize = 4;
 /// A range is looked for in an order when it is at most this share of what a page's bounds span: there are columns of which nobody asks
 /// anything but large ranges, and they need not be sorted.
 const RANGE_SHARE_MAX: f64 = 0.25;
@@ -33,6 +35,8 @@ pub(crate) struct Seek {
     pub(crate) column: usize,
     pub(crate) index: String,
     wanted: Wanted,
+    /// Whether the column is a unique key by itself.
+    is_key: bool,
     /// Whether it is looked for only where rows lie in the column's order.
     pub(crate) only_where_sorted: bool,
 }
@@ -56,6 +60,14 @@ impl Seek {
     pub(crate) fn is_for_values(&self) -> bool {
         matches!(self.wanted, Wanted::Values(_))
     }
+
+    /// The values, if they are a few of a unique key.
+    pub(crate) fn few_keys(&self) -> Option<&ArrayRef> {
+        match &self.wanted {
+            Wanted::Values(values) if self.is_key && values.len() <= KEYS_MAX => Some(values),
+            _ => None,
+        }
+    }
 }
 
 /// The indexes in whose order a scan with these filters can look for rows.
@@ -75,7 +87,8 @@ impl Seek {
             if is_searched(def.ty)
                 && let Some(wanted) = Wanted::of(conjuncts, &def.name, &def.ty.arrow())
             {
-                seeks.push(Seek { column, index: index.to_string(), wanted, only_where_sorted: false });
+                let is_key = table.unique_keys().any(|(_, _, key)| key == [def.id]);
+                seeks.push(Seek { column, index: index.to_string(), wanted, is_key, only_where_sorted: false });
             }
         }
         seeks.sort_by_key(|seek| matches!(seek.wanted, Wanted::Range { .. }));

@@ -80,6 +80,36 @@ pub trait RowFinder: Send + Sync {
     async fn positions(&self, segment: &Arc<SegmentMeta>, row_group: usize, most: usize) -> Result<Option<Vec<u32>>, ScanError>;
 }
 
+/// Reads the rows that have some values of a unique key, without the whole pages that they are in.
+#[async_trait]
+pub trait KeyReader: Send + Sync {
+    /// Whether it can in this segment, for the key that a column is by itself.
+    fn finds(&self, segment: &SegmentMeta, key: ColumnId) -> Result<bool, ScanError>;
+
+    /// The rows' ids, deleted ones among them, and their columns, which may be packed; in the order in which they lie.
+    async fn read(&self, read: KeyRead<'_>) -> Result<(Vec<u64>, Vec<ArrayRef>), ScanError>;
+}
+
+/// What a [`KeyReader`] is asked for.
+pub struct KeyRead<'a> {
+    /// The table.
+    pub table: &'a TableDef,
+    /// One of its segments.
+    pub segment: &'a Arc<SegmentMeta>,
+    /// The row group to look in.
+    pub row_group: usize,
+    /// Rows of the segment before it.
+    pub first_row: u64,
+    /// The key's one column.
+    pub key: ColumnId,
+    /// Its values, none of which is NULL.
+    pub values: &'a ArrayRef,
+    /// Positions of the columns that are wanted.
+    pub columns: &'a [usize],
+    /// Where pages and their parts are counted.
+    pub counters: &'a ScanCounters,
+}
+
 /// What an expression needs of documents if that is one member of theirs.
 #[derive(Clone, Debug)]
 pub struct TakenMember {
@@ -128,6 +158,11 @@ pub trait ColumnSource: Send + Sync + 'static {
     /// What finds the rows that filters leave by something that is computed of them.
     fn finders(self: Arc<Self>, _filters: &[Arc<dyn PhysicalExpr>], _table: &Arc<TableDef>) -> Vec<Arc<dyn RowFinder>> {
         vec![]
+    }
+
+    /// What reads a few rows by their keys; `None` when there are only whole pages.
+    fn key_reader(&self) -> Option<&dyn KeyReader> {
+        None
     }
 
     /// What pages are known by that are kept of what an expression takes out of a column's documents, and how it does; `None` when nobody keeps such.

@@ -22,9 +22,11 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, range_column};
 
 use crate::encode::{FORMAT, FORMAT_KEY};
+use crate::key_hashes::{HASHES_KEY, HashedKey};
 use crate::members::{MEMBERS_KEY, Member, read};
 use crate::packed::{NarrowNumbers, PART_ROWS, of_dictionary, pack, repeat_enough};
-use crate::strips::{Place, STRIPS_KEY};
+use crate::place::{DIRECTORY, Place};
+use crate::strips::STRIPS_KEY;
 use crate::{SegmentError, interval, lists};
 
 /// A segment's parsed footer: parsed once, used for every page.
@@ -36,6 +38,7 @@ pub struct Footer {
     sorted_by: Vec<ColumnId>,
     members: Vec<Member>,
     directory: Option<Place>,
+    pub(crate) hashed: Vec<HashedKey>,
 }
 
 impl Footer {
@@ -57,8 +60,15 @@ impl Footer {
                 ArrowReaderMetadata::try_new(metadata.clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
             };
             let (reader, dictionaries) = (reader(&in_memory)?, reader(&by_number)?);
-            let directory = said(&metadata, STRIPS_KEY).map(Place::parse).transpose()?;
-            Ok(Footer { reader, dictionaries, sorted_by: sorted_by(&metadata, segment), members: members(&metadata, segment)?, directory })
+            let place = |text: &str| Place::parse(text).ok_or_else(|| SegmentError::Inconsistent(format!("{STRIPS_KEY} is {text:?}")));
+            Ok(Footer {
+                reader,
+                dictionaries,
+                sorted_by: sorted_by(&metadata, segment),
+                members: members(&metadata, segment)?,
+                directory: said(&metadata, STRIPS_KEY).map(place).transpose()?,
+                hashed: said(&metadata, HASHES_KEY).map_or(Ok(vec![]), HashedKey::parse_all)?,
+            })
         };
         guarded("footer", parse)
     }
@@ -76,7 +86,7 @@ impl Footer {
 
     /// How to ask for the segment's [`crate::Directory`], if it has strips.
     pub fn directory(&self, segment: &SegmentMeta) -> Option<PageRead> {
-        self.directory.map(|place| place.of_directory(segment))
+        self.directory.map(|place| place.as_page(segment, DIRECTORY, ColumnId(0)))
     }
 }
 

@@ -19,6 +19,7 @@ use quire_types::{
 };
 
 use crate::bounds::bounds;
+use crate::key_hashes::hashes_of_keys;
 use crate::member_columns::MemberColumns;
 use crate::sketch::{distinct_estimate, sketch};
 use crate::sort::sorted_by;
@@ -91,11 +92,7 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     if let Some(members) = members.metadata() {
         writer.append_key_value_metadata(members);
     }
-    writer.flush().map_err(ParquetError::from)?;
-    if let Some((directory, place)) = directory.finish(writer.inner(), writer.flushed_row_groups(), table, rows, &sorted_by)? {
-        writer.write_all(&directory).map_err(ParquetError::from)?;
-        writer.append_key_value_metadata(place);
-    }
+    write_lookups(&mut writer, directory, table, rows, &sorted_by)?;
     let metadata = writer.close()?;
     let bytes = Bytes::from(out);
     let mut row_groups = Vec::with_capacity(groups.len());
@@ -142,6 +139,26 @@ fn write_row_group(
         page.append_to_row_group(&mut group)?;
     }
     group.close()?;
+    Ok(())
+}
+
+/// What serves lookups by key, behind the last row group.
+fn write_lookups(
+    writer: &mut SerializedFileWriter<&mut Vec<u8>>,
+    directory: DirectoryWriter,
+    table: &TableDef,
+    rows: &RecordBatch,
+    sorted_by: &[usize],
+) -> Result<(), SegmentError> {
+    writer.flush().map_err(ParquetError::from)?;
+    let (file, row_groups) = (writer.inner(), writer.flushed_row_groups());
+    let directory = directory.finish(file, row_groups, table, rows, sorted_by)?;
+    let end = file.len() + directory.as_ref().map_or(0, |(bytes, _)| bytes.len());
+    let hashes = hashes_of_keys(table, rows, row_groups, sorted_by, end as u64);
+    for (bytes, place) in directory.into_iter().chain(hashes) {
+        writer.write_all(&bytes).map_err(ParquetError::from)?;
+        writer.append_key_value_metadata(place);
+    }
     Ok(())
 }
 

@@ -11,8 +11,9 @@ use arrow::datatypes::DataType;
 use bytes::{Buf, BufMut, Bytes};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::file::metadata::{KeyValue, RowGroupMetaData};
-use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, TableDef, compact, page_checksum};
+use quire_types::{ColumnId, PageRead, SegmentMeta, TableDef, compact};
 
+use crate::place::{FIRST_STRIP, Place};
 use crate::{Footer, RowDecoder, SegmentError, encode_rows};
 
 /// Says in the footer where the directory is.
@@ -24,45 +25,7 @@ pub const WHOLE_BYTES_MAX: u32 = 256 << 10;
 /// The directory has the key of one row in so many, beginning with the first of each row group: a mark.
 const MARK_ROWS: usize = 1024;
 const COUNT_BYTES: usize = 8;
-const ENTRY_BYTES: usize = 32;
-/// Storage nodes and caches take strips and the directory for pages, of row groups that no segment has.
-const FIRST_STRIP: u32 = 1 << 31;
-const DIRECTORY: u32 = u32::MAX;
-
-/// Bytes of the file.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
-    offset: u64,
-    length: u32,
-    checksum: u64,
-}
-
-impl Place {
-    fn of(offset: u64, bytes: &[u8]) -> Place {
-        Place { offset, length: bytes.len() as u32, checksum: page_checksum(bytes) }
-    }
-
-    /// From what the footer says.
-    pub(crate) fn parse(text: &str) -> Result<Place, SegmentError> {
-        let parsed = || match text.split(' ').collect::<Vec<_>>()[..] {
-            [offset, length, checksum] => {
-                Some(Place { offset: offset.parse().ok()?, length: length.parse().ok()?, checksum: checksum.parse().ok()? })
-            }
-            _ => None,
-        };
-        parsed().ok_or_else(|| SegmentError::Inconsistent(format!("{STRIPS_KEY} is {text:?}")))
-    }
-
-    fn read(self, segment: &SegmentMeta, row_group: u32, column: ColumnId) -> PageRead {
-        let Place { offset, length, checksum } = self;
-        let page = PageId { segment: segment.id, row_group, column };
-        PageRead { page, table: segment.table, term: segment.term, offset, length, checksum }
-    }
-
-    pub(crate) fn of_directory(self, segment: &SegmentMeta) -> PageRead {
-        self.read(segment, DIRECTORY, ColumnId(0))
-    }
-}
+const ENTRY_BYTES: usize = 12 + Place::BYTES;
 
 /// A strip in the directory, which is sorted by these fields.
 #[derive(Clone, Copy)]
@@ -75,17 +38,16 @@ struct Entry {
 
 impl Entry {
     fn write(self, out: &mut Vec<u8>) {
-        for number in [self.row_group, self.ordinal, self.first_row, self.place.length] {
+        for number in [self.row_group, self.ordinal, self.first_row] {
             out.put_u32_le(number);
         }
-        out.put_u64_le(self.place.offset);
-        out.put_u64_le(self.place.checksum);
+        self.place.write(out);
     }
 
     fn read(bytes: &[u8; ENTRY_BYTES]) -> Entry {
         let mut bytes = bytes.as_slice();
-        let [row_group, ordinal, first_row, length] = std::array::from_fn(|_| bytes.get_u32_le());
-        Entry { row_group, ordinal, first_row, place: Place { offset: bytes.get_u64_le(), length, checksum: bytes.get_u64_le() } }
+        let [row_group, ordinal, first_row] = std::array::from_fn(|_| bytes.get_u32_le());
+        Entry { row_group, ordinal, first_row, place: Place::read(bytes) }
     }
 }
 
@@ -134,8 +96,8 @@ impl DirectoryWriter {
         if !marked.is_empty() {
             out.put_slice(&encode_rows(&marks(row_groups, table, rows, &marked)?)?);
         }
-        let Place { offset, length, checksum } = Place::of(file.len() as u64, &out);
-        Ok(Some((out, KeyValue::new(STRIPS_KEY.to_string(), format!("{offset} {length} {checksum}")))))
+        let place = Place::of(file.len() as u64, &out);
+        Ok(Some((out, KeyValue::new(STRIPS_KEY.to_string(), place.to_string()))))
     }
 }
 
@@ -196,7 +158,7 @@ impl Directory {
             let end = of_page(number + 1).map_or(group.rows, |next| next.first_row);
             Some(Strip {
                 rows: entry.first_row as usize..end as usize,
-                read: entry.place.read(segment, FIRST_STRIP | number as u32, column),
+                read: entry.place.as_page(segment, FIRST_STRIP | number as u32, column),
             })
         };
         (after_first.saturating_sub(1)..).map_while(strip).collect()

@@ -188,6 +188,9 @@ impl Scan {
         if missing.is_empty() || !part.is_first() || self.is_pruned(segment, *row_group)? {
             return Ok(());
         }
+        if self.sought_keys(segment, *row_group, *part)?.is_some() {
+            return Ok(());
+        }
         for (index, column) in missing {
             let under_way = UnderWay::new(self.clone(), bytes_of(&column) as usize);
             let (segment, row_group) = (segment.clone(), *row_group);

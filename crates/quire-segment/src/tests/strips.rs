@@ -5,13 +5,13 @@ use quire_types::PageRead;
 use super::*;
 use crate::{Directory, RowDecoder, WHOLE_BYTES_MAX, decode_strip};
 
-const ROWS: usize = ROW_GROUP_ROWS + 70_000;
+pub(super) const ROWS: usize = ROW_GROUP_ROWS + 70_000;
 
-fn scattered(i: usize) -> i64 {
+pub(super) fn scattered(i: usize) -> i64 {
     page_checksum(&i.to_le_bytes()) as i64
 }
 
-fn bytes_of(segment: &EncodedSegment, read: PageRead) -> Bytes {
+pub(super) fn bytes_of(segment: &EncodedSegment, read: PageRead) -> Bytes {
     let bytes = segment.bytes.slice(read.offset as usize..).slice(..read.length as usize);
     assert_eq!(page_checksum(&bytes), read.checksum);
     bytes

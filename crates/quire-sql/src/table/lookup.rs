@@ -129,8 +129,8 @@ impl Lookup<'_> {
             if !may_have_it {
                 continue;
             }
-            let group = RowGroup { source: self.source, segment, number: row_group };
-            let mut positions = matching(self.table, key, wanted, group).await?;
+            let group = RowGroup { source: self.source, segment, number: row_group, counters: None };
+            let mut positions = matching(self.table, key, wanted, group, self.columns).await?;
             if positions.is_empty() {
                 continue;
             }
@@ -173,14 +173,21 @@ fn unpacked<'a>(columns: Vec<ArrayRef>, types: impl Iterator<Item = &'a DataType
     columns.iter().zip(types).map(|(column, data_type)| unpack(column, data_type)).collect::<Result<_, _>>().map_err(arrow_error)
 }
 
-/// The positions of a row group's rows with a key (one row of the key's columns), deleted rows among them.
-pub(super) async fn matching(table: &TableDef, key: &UniqueKey, wanted: &RecordBatch, group: RowGroup<'_>) -> Result<Vec<usize>, SqlError> {
+/// The positions of a row group's rows with a key (one row of the key's columns), deleted rows among them. `next`: positions of
+/// the columns that will be read of them.
+pub(super) async fn matching(
+    table: &TableDef,
+    key: &UniqueKey,
+    wanted: &RecordBatch,
+    group: RowGroup<'_>,
+    next: &[usize],
+) -> Result<Vec<usize>, SqlError> {
     if key.is_hashed() {
         return Box::pin(key.hashed_matches(table, wanted, group.segment, group.number, group.source)).await;
     }
     match key.positions.iter().map(|&position| group.resident(table.columns[position].id)).collect() {
         Some(pages) => matching_in_pages(table, key, wanted, group, pages),
-        None => Box::pin(matching_outside_memory(table, key, wanted, group)).await,
+        None => Box::pin(matching_outside_memory(table, key, wanted, group, next)).await,
     }
 }
 
@@ -189,6 +196,7 @@ async fn matching_outside_memory(
     key: &UniqueKey,
     wanted: &RecordBatch,
     group: RowGroup<'_>,
+    next: &[usize],
 ) -> Result<Vec<usize>, SqlError> {
     enum Read {
         /// From this position on.
@@ -196,12 +204,13 @@ async fn matching_outside_memory(
         All(Vec<ArrayRef>),
     }
     let columns: Vec<_> = key.positions.iter().map(|&position| &table.columns[position]).collect();
-    let some = async { Ok(group.around(&columns, wanted.columns()).await?.map(|(first, rows)| Read::Some(first, rows))) };
+    let next: Vec<_> = next.iter().map(|&position| &table.columns[position]).collect();
+    let some = async { Ok(group.around(&columns, wanted.columns(), &next).await?.map(|(first, rows)| Read::Some(first, rows))) };
     let all = async {
         let pages: Vec<_> = columns.iter().map(|column| group.source.column(group.segment, group.number, column)).collect();
-        Ok(Read::All(futures::future::try_join_all(pages).await?.into_iter().map(|page| page.0).collect()))
+        Ok(Read::All(futures::future::try_join_all(pages).await?.into_iter().map(|page| group.counted(page)).collect()))
     };
-    match group.sooner(some, all).await.map_err(scan_error)? {
+    match group.sooner(Box::pin(some), all).await.map_err(scan_error)? {
         Read::Some(first, rows) => Ok(equal_among(rows, wanted)?.into_iter().map(|position| first + position).collect()),
         Read::All(pages) => matching_in_pages(table, key, wanted, group, pages),
     }

@@ -8,6 +8,7 @@ pub(crate) mod index_order;
 pub(crate) mod join_keys;
 pub(crate) mod kept_parts;
 pub(crate) mod key_form;
+mod key_reader;
 pub(crate) mod lookup;
 mod page_looks;
 pub(crate) mod page_reader;

@@ -15,9 +15,11 @@ use parking_lot::Mutex;
 use quire_cache::{CacheError, PageCache};
 use quire_client::{StorageClient, View};
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
-use quire_scan::{ColumnSource, Order, RowFinder, ScanCounters, ScanError, TakenMember, Tier};
+use quire_scan::{ColumnSource, KeyReader, Order, RowFinder, ScanCounters, ScanError, TakenMember, Tier};
 use quire_segment::{Footer, Member, RowDecoder, decode_packed};
-use quire_types::{ColumnDef, ColumnId, Lsn, PageError, PageId, ROW_ID_COLUMN, SegmentId, SegmentMeta, SqlType, TableDef, TableView};
+use quire_types::{
+    ColumnDef, ColumnId, Lsn, PageError, PageId, PageRead, ROW_ID_COLUMN, SegmentId, SegmentMeta, SqlType, TableDef, TableView,
+};
 
 use crate::table::computed_lookup::ComputedLookup;
 use crate::table::delta_runs::{DeltaRuns, Run};
@@ -130,17 +132,13 @@ impl PageColumns {
         let footer = self.footer(segment)?;
         let meta = segment.clone();
         let decode = move |bytes| decode_packed(&footer, &meta, row_group, column, ty, bytes).map_err(|e| e.to_string());
-        let (array, tier) = match self.cache.decoded(read, decode).await {
+        let page = match self.cache.decoded(read, decode).await {
             Ok(page) => page,
             Err(CacheError::Page(error @ PageError::Missing { .. })) => return Err(self.missing(segment, error).await),
             Err(CacheError::Page(error)) => return Err(ScanError::Page(error)),
             Err(other) => return Err(decode_error(format!("page {}", read.page), other)),
         };
-        Ok(Some(match tier {
-            quire_cache::Tier::Memory => (array, Tier::Memory, 0),
-            quire_cache::Tier::Disk => (array, Tier::Disk, u64::from(read.length)),
-            quire_cache::Tier::Remote => (array, Tier::Remote, u64::from(read.length)),
-        }))
+        Ok(Some(moved(page, read)))
     }
 
     /// Why an object is not there: a segment that a new snapshot names is lost; another was compacted or truncated, and is kept no longer.
@@ -215,6 +213,15 @@ impl PageColumns {
         known.rows += rows;
         known.pages.insert(page, order.clone());
         Ok(Some(order))
+    }
+}
+
+/// What the cache gave, with the bytes that moved between tiers for it.
+pub(super) fn moved((array, tier): (ArrayRef, quire_cache::Tier), read: PageRead) -> (ArrayRef, Tier, u64) {
+    match tier {
+        quire_cache::Tier::Memory => (array, Tier::Memory, 0),
+        quire_cache::Tier::Disk => (array, Tier::Disk, u64::from(read.length)),
+        quire_cache::Tier::Remote => (array, Tier::Remote, u64::from(read.length)),
     }
 }
 
@@ -310,6 +317,10 @@ impl ColumnSource for PageColumns {
     fn finders(self: Arc<Self>, filters: &[Arc<dyn PhysicalExpr>], table: &Arc<TableDef>) -> Vec<Arc<dyn RowFinder>> {
         let computed = ComputedLookup::all(&self, filters, table).into_iter().map(|lookup| Arc::new(lookup) as _);
         computed.chain(TermLookup::all(&self, filters, table).into_iter().map(|lookup| Arc::new(lookup) as _)).collect()
+    }
+
+    fn key_reader(&self) -> Option<&dyn KeyReader> {
+        Some(self)
     }
 
     fn scanned(&self, table: &TableDef, index: Option<&str>, counters: &ScanCounters) {

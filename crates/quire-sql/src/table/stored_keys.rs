@@ -155,8 +155,8 @@ impl UniqueKey {
         source: &PageColumns,
         enough: usize,
     ) -> Result<usize, SqlError> {
-        let group = RowGroup { source, segment, number: row_group };
-        let positions = matching(table, self, wanted, group).await?;
+        let group = RowGroup { source, segment, number: row_group, counters: None };
+        let positions = matching(table, self, wanted, group, &[]).await?;
         if positions.is_empty() {
             return Ok(0);
         }

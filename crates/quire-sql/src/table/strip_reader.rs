@@ -13,17 +13,22 @@ use bytes::Bytes;
 use futures::future::{Either, select, try_join_all};
 use parking_lot::Mutex;
 use quire_kit::clock;
-use quire_scan::{ColumnSource, ScanError};
-use quire_segment::{Directory, Footer, WHOLE_BYTES_MAX, decode_strip};
+use quire_scan::{ColumnSource, ScanCounters, ScanError, Tier};
+use quire_segment::{Directory, Footer, Strip, WHOLE_BYTES_MAX, decode_strip};
 use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentMeta, SqlType, concatenated, page_checksum};
 
 use crate::table::page_looks::PageLooks;
-use crate::table::page_reader::{PageColumns, decode_error, missing};
+use crate::table::page_reader::{PageColumns, decode_error, missing, moved};
 
 /// About what a whole page takes from a cache. Strips that take longer come from an object store that is far, or down.
 const PATIENCE: Duration = Duration::from_millis(10);
 /// For so long after that they count as far.
 const LATE_FOR: Duration = Duration::from_secs(10);
+
+/// Rows that are at most so far apart are read with those between them.
+const NEAR_ROWS: usize = 1024;
+/// For rows in more places than these a page is read whole.
+const PLACES_MAX: usize = 4;
 
 /// What reading strips has been like.
 #[derive(Default)]
@@ -45,6 +50,8 @@ pub(crate) struct RowGroup<'a> {
     pub(crate) source: &'a PageColumns,
     pub(crate) segment: &'a Arc<SegmentMeta>,
     pub(crate) number: usize,
+    /// Of the scan that reads it.
+    pub(crate) counters: Option<&'a ScanCounters>,
 }
 
 impl RowGroup<'_> {
@@ -77,45 +84,57 @@ impl RowGroup<'_> {
 
     /// A column's page, if it is in memory; packed.
     pub(crate) fn resident(self, column: ColumnId) -> Option<ArrayRef> {
-        self.source.cache().decoded_if_resident(&PageId { segment: self.segment.id, row_group: self.number as u32, column })
+        self.source.cache().decoded_if_resident(&self.page_id(column)).map(|page| self.counted((page, Tier::Memory, 0)))
+    }
+
+    pub(super) fn page_id(self, column: ColumnId) -> PageId {
+        PageId { segment: self.segment.id, row_group: self.number as u32, column }
+    }
+
+    /// A page or a part of one, of which the scan knows now.
+    pub(super) fn counted(self, (page, tier, bytes): (ArrayRef, Tier, u64)) -> ArrayRef {
+        if let Some(counters) = self.counters {
+            counters.page(tier, bytes, &page);
+        }
+        page
     }
 
     /// The values of a column at these positions. `None` if the segment has no such column.
     async fn values(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
-        let whole =
-            async { self.source.page(self.segment, self.number, column, ty).await?.map(|page| at(&page.0, positions, 0)).transpose() };
-        let from_strips = async {
-            let (Some(&first), Some(&last)) = (positions.iter().min(), positions.iter().max()) else { return Ok(None) };
-            let Some((footer, directory)) = self.directory(column).await? else { return Ok(None) };
-            let rows = self.in_strips(&footer, &directory, column, ty, &(first..last + 1)).await?;
-            rows.map(|rows| at(&rows, positions, first).map(Some)).transpose()
+        let whole = async {
+            let page = self.source.page(self.segment, self.number, column, ty).await?;
+            page.map(|page| at(&self.counted(page), positions, 0)).transpose()
         };
+        let from_strips = async { Ok(self.values_in_strips(column, ty, positions).await?.map(Some)) };
         self.sooner(from_strips, whole).await
     }
 
-    /// Of the rows among which all with a key are, the position of the first and the key's columns. `None` where strips are of no use.
-    pub(crate) async fn around(self, columns: &[&ColumnDef], key: &[ArrayRef]) -> Result<Option<(usize, Vec<ArrayRef>)>, ScanError> {
-        let is_key = |first: ColumnId| columns.iter().any(|column| column.id == first);
-        if !self.source.footer(self.segment)?.sorted_by().first().copied().is_some_and(is_key) {
+    /// Likewise; `None` unless the page has strips, and they need few.
+    async fn values_in_strips(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
+        let places: Vec<&[usize]> = positions.chunk_by(|one, next| one.abs_diff(*next) <= NEAR_ROWS).collect();
+        if !(1..=PLACES_MAX).contains(&places.len()) {
             return Ok(None);
         }
-        let largest = columns.iter().filter_map(|column| self.segment.page_read(self.number, column.id)).max_by_key(|read| read.length);
-        let Some(largest) = largest else { return Ok(None) };
-        let Some((footer, directory)) = self.directory(largest.page.column).await? else { return Ok(None) };
-        let values: Vec<_> = columns.iter().map(|column| column.id).zip(key).collect();
-        let rows = directory.rows_with(&footer, self.segment, self.number, &values, self.source.row_decoder());
-        let rows = rows.map_err(|e| decode_error(format!("marks of segment {}", self.segment.id), e))?;
-        if rows.is_empty() {
-            return Ok(Some((0, key.iter().map(|value| value.slice(0, 0)).collect())));
-        }
-        let read: Vec<_> = columns.iter().map(|column| self.range(&footer, &directory, column, &rows)).collect();
-        Ok(Some((rows.start, try_join_all(read).await?)))
+        let footer = self.source.footer(self.segment)?;
+        let Some(directory) = self.directory(&footer, column).await? else { return Ok(None) };
+        let spans: Vec<_> = places.iter().filter_map(|place| Some(*place.iter().min()?..place.iter().max()? + 1)).collect();
+        let read: Vec<_> = spans.iter().map(|rows| self.in_strips(&footer, &directory, column, ty, rows)).collect();
+        let Some(read) = try_join_all(read).await?.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let taken = read.iter().zip(places).zip(&spans).map(|((rows, place), span)| at(rows, place, span.start));
+        Ok(Some(concatenated(&taken.collect::<Result<Vec<_>, _>>()?)?))
     }
 
-    async fn range(self, footer: &Footer, directory: &Directory, column: &ColumnDef, rows: &Range<usize>) -> Result<ArrayRef, ScanError> {
+    /// These rows of a column.
+    pub(super) async fn range(
+        self,
+        footer: &Arc<Footer>,
+        directory: &Directory,
+        column: &ColumnDef,
+        rows: &Range<usize>,
+    ) -> Result<ArrayRef, ScanError> {
         match self.in_strips(footer, directory, column.id, column.ty, rows).await? {
             Some(values) => Ok(values),
-            None => Ok(self.source.column(self.segment, self.number, column).await?.0.slice(rows.start, rows.len())),
+            None => Ok(self.counted(self.source.column(self.segment, self.number, column).await?).slice(rows.start, rows.len())),
         }
     }
 
@@ -146,23 +165,26 @@ impl RowGroup<'_> {
     }
 
     /// The segment's directory, for one more look into a page that is large, and has not been looked into often.
-    async fn directory(self, column: ColumnId) -> Result<Option<(Arc<Footer>, Directory)>, ScanError> {
+    pub(super) async fn directory(self, footer: &Footer, column: ColumnId) -> Result<Option<Directory>, ScanError> {
         let page = self.segment.page_read(self.number, column).filter(|page| page.length > WHOLE_BYTES_MAX);
         if page.is_none_or(|page| self.source.strips.looks.is_whole_due(page.page)) {
             return Ok(None);
         }
-        let footer = self.source.footer(self.segment)?;
         let Some(read) = footer.directory(self.segment) else { return Ok(None) };
-        let failed = |reason: String| decode_error(format!("directory of segment {}", self.segment.id), reason);
+        Directory::new(self.kept(read).await?).map(Some).map_err(|e| decode_error(format!("directory of segment {}", self.segment.id), e))
+    }
+
+    /// Bytes of the segment that stay in memory as they are, for as long as they are used.
+    pub(super) async fn kept(self, read: PageRead) -> Result<Bytes, ScanError> {
         let kept = self.source.cache().decoded(read, |bytes| Ok(Arc::new(BinaryArray::from_vec(vec![&bytes])) as ArrayRef)).await;
-        let bytes = kept.map_err(|e| failed(e.to_string()))?.0.as_binary::<i32>().values().clone();
-        Ok(Some((footer, Directory::new(Bytes::from_owner(Kept(bytes))).map_err(|e| failed(e.to_string()))?)))
+        let kept = self.counted(moved(kept.map_err(|e| decode_error(format!("page {}", read.page), e))?, read));
+        Ok(Bytes::from_owner(Kept(kept.as_binary::<i32>().values().clone())))
     }
 
     /// These rows of a page, if it has strips and they need few.
-    async fn in_strips(
+    pub(super) async fn in_strips(
         self,
-        footer: &Footer,
+        footer: &Arc<Footer>,
         directory: &Directory,
         column: ColumnId,
         ty: SqlType,
@@ -173,27 +195,28 @@ impl RowGroup<'_> {
         if strips.iter().map(|strip| u64::from(strip.read.length)).sum::<u64>() > u64::from(WHOLE_BYTES_MAX) {
             return Ok(None);
         }
-        let read: Vec<_> = strips.iter().map(|strip| self.bytes(strip.read, page)).collect();
         metrics::counter!("quire_sql_strips_total").increment(strips.len() as u64);
-        let bytes = try_join_all(read).await?;
-        let failed = |reason: String| decode_error(format!("strips of page {}", page.page), reason);
-        let decoded = strips.iter().zip(bytes).map(|(strip, bytes)| decode_strip(footer, self.segment, self.number, strip, ty, bytes));
-        let decoded = decoded.collect::<Result<Vec<_>, _>>().map_err(|e| failed(e.to_string()))?;
-        let all = concatenated(&decoded)?;
+        let read: Vec<_> = strips.iter().map(|strip| self.strip(footer, strip, page, ty)).collect();
+        let all = concatenated(&try_join_all(read).await?)?;
         let start = rows.start.checked_sub(first.rows.start).filter(|start| start + rows.len() <= all.len());
-        Ok(Some(all.slice(start.ok_or_else(|| failed("they have other rows".into()))?, rows.len())))
+        let start = start.ok_or_else(|| decode_error(format!("strips of page {}", page.page), "they have other rows"))?;
+        Ok(Some(all.slice(start, rows.len())))
     }
 
-    /// Of a strip. To cut it out of a page on this node's disk takes longer than to ask for it, unless the object store is far.
-    async fn bytes(self, strip: PageRead, page: PageRead) -> Result<Bytes, ScanError> {
-        let cache = self.source.cache();
-        if !self.source.strips.were_late() || cache.has(&strip.page) || !cache.has(&page.page) {
-            return Ok(cache.encoded(strip).await.map_err(ScanError::Page)?.0);
+    /// A strip's rows, which stay in memory like a page's. To cut it out of a page on this node's disk takes longer than to ask for it,
+    /// unless the object store is far.
+    async fn strip(self, footer: &Arc<Footer>, strip: &Strip, page: PageRead, ty: SqlType) -> Result<ArrayRef, ScanError> {
+        let (cache, read) = (self.source.cache(), strip.read);
+        let (footer, segment, row_group, strip) = (footer.clone(), self.segment.clone(), self.number, strip.clone());
+        let decode = move |bytes| decode_strip(&footer, &segment, row_group, &strip, ty, bytes).map_err(|e| e.to_string());
+        let failed = |reason: String| decode_error(format!("a strip of page {}", page.page), reason);
+        if !self.source.strips.were_late() || cache.has(&read.page) || !cache.has(&page.page) {
+            return Ok(self.counted(moved(cache.decoded(read, decode).await.map_err(|e| failed(e.to_string()))?, read)));
         }
-        let (whole, _) = cache.encoded(page).await.map_err(ScanError::Page)?;
-        let bytes = strip.offset.checked_sub(page.offset).and_then(|start| whole.get(start as usize..)?.get(..strip.length as usize));
-        let bytes = bytes.filter(|bytes| page_checksum(bytes) == strip.checksum).map(|bytes| whole.slice_ref(bytes));
-        bytes.ok_or_else(|| decode_error(format!("strip {}", strip.page), "it is not in its page"))
+        let (whole, tier) = cache.encoded(page).await.map_err(ScanError::Page)?;
+        let bytes = read.offset.checked_sub(page.offset).and_then(|start| whole.get(start as usize..)?.get(..read.length as usize));
+        let bytes = bytes.filter(|bytes| page_checksum(bytes) == read.checksum).ok_or_else(|| failed("it is not in its page".into()))?;
+        Ok(self.counted(moved((decode(whole.slice_ref(bytes)).map_err(failed)?, tier), page)))
     }
 }
 

@@ -1,0 +1,59 @@
+//! Bytes of a file that are no page, and are read like one: strips, their directory, hashes of keys.
+
+use std::fmt;
+
+use bytes::{Buf, BufMut};
+use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, page_checksum};
+
+// Storage nodes and caches take them for pages of row groups that no segment has.
+pub(crate) const FIRST_STRIP: u32 = 2 << 30;
+pub(crate) const FIRST_BLOCK: u32 = 3 << 30;
+pub(crate) const LIST_OF_BLOCKS: u32 = u32::MAX - 1;
+pub(crate) const DIRECTORY: u32 = u32::MAX;
+
+/// Where they are, and their checksum.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    pub(crate) offset: u64,
+    pub(crate) length: u32,
+    pub(crate) checksum: u64,
+}
+
+impl Place {
+    /// As many as [`Place::write`] writes.
+    pub(crate) const BYTES: usize = 20;
+
+    pub(crate) fn of(offset: u64, bytes: &[u8]) -> Place {
+        Place { offset, length: bytes.len() as u32, checksum: page_checksum(bytes) }
+    }
+
+    /// From what it is displayed as.
+    pub(crate) fn parse(text: &str) -> Option<Place> {
+        let [offset, length, checksum] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
+        Some(Place { offset: offset.parse().ok()?, length: length.parse().ok()?, checksum: checksum.parse().ok()? })
+    }
+
+    pub(crate) fn write(self, out: &mut Vec<u8>) {
+        out.put_u32_le(self.length);
+        out.put_u64_le(self.offset);
+        out.put_u64_le(self.checksum);
+    }
+
+    /// Of at least [`Place::BYTES`].
+    pub(crate) fn read(mut bytes: &[u8]) -> Place {
+        Place { length: bytes.get_u32_le(), offset: bytes.get_u64_le(), checksum: bytes.get_u64_le() }
+    }
+
+    /// How to ask for them.
+    pub(crate) fn as_page(self, segment: &SegmentMeta, row_group: u32, column: ColumnId) -> PageRead {
+        let Place { offset, length, checksum } = self;
+        let page = PageId { segment: segment.id, row_group, column };
+        PageRead { page, table: segment.table, term: segment.term, offset, length, checksum }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.offset, self.length, self.checksum)
+    }
+}
