@@ -69,7 +69,8 @@ pub(crate) fn text_of_union(plan: &LogicalPlan, column: usize) -> Option<SqlType
             let type_of = |query: &Arc<LogicalPlan>| {
                 let computed = || wire_type_of(query, column).map(WireType::stored);
                 // A select list has the union's own columns by now.
-                let field = match query.as_ref() {
+                let rows = if is_fence(query) { *query.inputs().first()? } else { query.as_ref() };
+                let field = match rows {
                     LogicalPlan::Projection(list) => operand_field(uncast(list.expr.get(column)?), list.input.schema()).ok()?,
                     other => other.schema().fields().get(column)?.clone(),
                 };
@@ -198,9 +199,14 @@ fn passed_on(plan: &LogicalPlan, column: usize) -> Option<(&LogicalPlan, usize)>
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Distinct(_) => Some((plan.inputs().first()?, column)),
-        guard if quire_optimizer::is_guard(guard) => Some((guard.inputs().first()?, column)),
+        fence if is_fence(fence) => Some((fence.inputs().first()?, column)),
         _ => None,
     }
+}
+
+/// Whether a node is there only to keep rules of the optimizer from going through it.
+fn is_fence(node: &LogicalPlan) -> bool {
+    quire_optimizer::is_guard(node) || quire_optimizer::is_once(node)
 }
 
 /// The side of a join that a column is of, and its place there.
@@ -255,7 +261,7 @@ fn origin(plan: &LogicalPlan, column: usize) -> Option<(&Expr, &LogicalPlan)> {
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Distinct(_) => origin(plan.inputs().first()?, column),
-        guard if quire_optimizer::is_guard(guard) => origin(guard.inputs().first()?, column),
+        fence if is_fence(fence) => origin(fence.inputs().first()?, column),
         _ => None,
     }
 }
