@@ -19,12 +19,15 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::expressions::UnKnownColumn;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateOutputMode};
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, replace_children_if_necessary};
 
 use crate::OptimizerOptions;
 use crate::volatile_expressions::number_of;
@@ -121,6 +124,25 @@ fn alike(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_leaf: &Sam
     }
 }
 
+/// The rows in the partitions and the order of a copy that they stand for. Each copy was planned for its place, and what is above relies on it.
+fn arranged_as(copy: &Arc<dyn ExecutionPlan>, rows: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    let (wanted, given) = (copy.output_partitioning(), rows.output_partitioning());
+    let rows: Arc<dyn ExecutionPlan> = match wanted {
+        _ if wanted.partition_count() == 1 && given.partition_count() > 1 => Arc::new(CoalescePartitionsExec::new(rows)),
+        // A key that is no column any more is of no use to anybody above.
+        Partitioning::Hash(keys, _) if wanted != given && !keys.iter().any(|key| key.is::<UnKnownColumn>()) => {
+            Arc::new(RepartitionExec::try_new(rows, wanted.clone())?)
+        }
+        _ => rows,
+    };
+    Ok(match copy.output_ordering() {
+        Some(order) if !rows.equivalence_properties().ordering_satisfy(order.clone())? => {
+            Arc::new(SortExec::new(order.clone(), rows).with_preserve_partitioning(true))
+        }
+        _ => rows,
+    })
+}
+
 /// Which parts of a plan are alike.
 #[derive(Default)]
 struct Parts {
@@ -179,7 +201,8 @@ impl Parts {
         }
         let part = self.of.get(&address(&plan)).copied().filter(|&part| self.alike[part].uses > 1);
         if let Some((shared, input)) = part.and_then(|part| self.alike[part].shared.as_ref()) {
-            return Ok(Arc::new(SharedExec::new(shared.clone(), input.clone())));
+            let shared = Arc::new(SharedExec::new(shared.clone(), input.clone()));
+            return if is_copy(&plan) { arranged_as(&plan, shared) } else { Ok(shared) };
         }
         let children: Vec<_> = plan.children().into_iter().cloned().collect();
         let children = children.into_iter().map(|child| self.share(child)).collect::<Result<Vec<_>>>()?;
