@@ -36,6 +36,7 @@ use crate::planner::outer_references::outer_references;
 use crate::planner::per_row_subqueries::{State, reads_catalog};
 use crate::planner::subquery_plans::SubqueryPlans;
 use crate::planner::subquery_values::{SubqueryValues, in_one_type};
+use crate::planner::unneeded_sorts::unsorted;
 use crate::planner::volatile_values::{VARYING_CALL, plan_varies};
 use crate::planner::{joined_subqueries, many_runs, open_values};
 
@@ -81,6 +82,7 @@ pub(super) fn runs_subquery(name: &str) -> bool {
 pub(super) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state: &State) -> Result<Expr> {
     // Its answers are kept by its arguments, so it depends on nothing else.
     let (plan, open) = open_values::as_columns(&subquery.subquery)?;
+    let plan = if matches!(kind, Kind::Exists { .. }) { Arc::new(unsorted(Arc::unwrap_or_clone(plan))?) } else { plan };
     let columns: Vec<Column> = outer_references(&plan)?.into_iter().map(|(_, column)| column).collect();
     let given = |column: &Column| {
         open.iter().find(|(own, _)| own == column).map_or_else(|| Expr::Column(column.clone()), |(_, value)| value.clone())

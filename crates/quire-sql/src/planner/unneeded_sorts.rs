@@ -21,6 +21,15 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     seen(plan, true).map(|plan| plan.data)
 }
 
+/// The query of an EXISTS without its own ORDER BY, for which all its rows would be made where any one is enough.
+pub(super) fn unsorted(query: LogicalPlan) -> Result<LogicalPlan> {
+    match query {
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => Ok(sort.input.as_ref().clone()),
+        LogicalPlan::Projection(_) => query.map_children(|input| unsorted(input).map(Transformed::yes)).map(|query| query.data),
+        other => Ok(other),
+    }
+}
+
 fn seen(plan: LogicalPlan, is_seen: bool) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Sort(sort) = &plan
         && !is_seen
