@@ -8,6 +8,7 @@ use foyer::{
     BlockEngineConfig, Code, Compression, DeviceBuilder, Error, FsDeviceBuilder, HybridCache, HybridCacheBuilder, HybridCachePolicy,
     PsyncIoEngineConfig, RecoverMode,
 };
+use parking_lot::Mutex;
 use quire_types::PageId;
 
 /// The page is as it is in the segment: a Parquet column chunk.
@@ -100,6 +101,9 @@ fn remove_others(dir: &Path, blocks: usize, block_bytes: u64) -> std::io::Result
 /// Encoded pages on disk.
 pub(crate) struct DiskTier {
     cache: HybridCache<DiskKey, DiskPage>,
+    /// foyer numbers an entry and then queues it, in two steps; and when it opens a block again, it drops all that follows an entry that is
+    /// out of order. So one page is put at a time.
+    putting: Mutex<()>,
     /// Held as long as the directory is ours.
     _lock: std::fs::File,
 }
@@ -137,7 +141,7 @@ impl DiskTier {
             .build()
             .await
             .map_err(|e| failed(&e))?;
-        Ok(DiskTier { cache, _lock: lock })
+        Ok(DiskTier { cache, putting: Mutex::new(()), _lock: lock })
     }
 
     /// The bytes, unverified. A read error is a miss: the source has the page.
@@ -157,6 +161,7 @@ impl DiskTier {
     }
 
     pub(crate) fn put(&self, page: PageId, bytes: Bytes) {
+        let _turn = self.putting.lock();
         self.cache.insert(DiskKey(page), DiskPage(bytes));
     }
 

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quire_types::{ColumnId, PageError, PageId, PageRead, PageSource, SegmentId, TableId, Term, page_checksum};
 
+use crate::disk::DiskTier;
 use crate::{CacheError, CacheOptions, CacheStats, PageCache, Tier};
 
 /// Serves pages made from their number, and counts.
@@ -145,6 +146,31 @@ async fn disk_pages_are_found_again_and_bad_ones_are_read_again() {
     for n in 0..20 {
         assert_eq!(cache.encoded(read(n)).await.unwrap(), (bytes(n), Tier::Remote), "page {n}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_that_came_at_the_same_moment_are_all_found_again() {
+    const THREADS: u32 = 8;
+    const PAGES: u32 = 8000;
+    let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
+    let dir = tempfile::tempdir().unwrap();
+    let disk = DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap();
+    let start = std::sync::Barrier::new(THREADS as usize);
+    std::thread::scope(|scope| {
+        for first in 0..THREADS {
+            let (disk, start) = (&disk, &start);
+            scope.spawn(move || {
+                start.wait();
+                (first..PAGES).step_by(THREADS as usize).for_each(|n| disk.put(page(n), Bytes::from_static(b"page")));
+            });
+        }
+    });
+    disk.close().await;
+    drop(disk);
+
+    let disk = DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap();
+    assert_eq!((0..PAGES).filter(|n| !disk.has(page(*n))).count(), 0);
+    disk.close().await;
 }
 
 #[tokio::test]
