@@ -100,7 +100,8 @@ impl Query {
                 By::Expression(expr) => keys.push(format!("{expr}{direction}")),
                 By::Position(number) if !named.contains(number) && *number < self.width() => {
                     named.push(*number);
-                    keys.push(format!("{}{direction}", number + 1));
+                    // Parentheses change nothing.
+                    keys.push(if *number == 1 { format!("(2){direction}") } else { format!("{}{direction}", number + 1) });
                 }
                 By::Position(_) => {}
             }

@@ -185,6 +185,7 @@ files! {
     select_parenthesized,
     select_products_and_rows,
     select_recursive,
+    select_result_keys,
     select_searching_joins,
     select_simplified,
     select_sorting_joins,

@@ -63,6 +63,7 @@ pub(crate) mod reader;
 pub(crate) mod recursive_cte;
 pub(crate) mod repeated_aggregates;
 pub(crate) mod respelled;
+mod result_keys;
 pub(crate) mod routine_parser;
 pub(crate) mod routines;
 pub(crate) mod samples;

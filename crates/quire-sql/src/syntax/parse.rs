@@ -16,7 +16,7 @@ use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::syntax::source_text::SourceText;
 use crate::syntax::tokens::{self, Piece};
 use crate::syntax::words::keyword;
-use crate::syntax::{catalog_queries, depth_limit, long_lists, parenthesized_queries};
+use crate::syntax::{catalog_queries, depth_limit, long_lists, parenthesized_queries, result_keys};
 
 /// Characters of SQL text in logs.
 const LOGGED_CHARACTERS: usize = 500;
@@ -89,7 +89,7 @@ fn commands(sql: &str, piece: Piece, of_catalogs: bool) -> Result<Vec<Command>, 
 fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement>, SqlError> {
     depth_limit::check(&tokens)?;
     let joins = tokens.iter().filter(|token| keyword(Some(token)) == Keyword::JOIN).count();
-    let has_parenthesized = parenthesized_queries::may_have(&tokens);
+    let (has_parenthesized, has_keys) = (parenthesized_queries::may_have(&tokens), result_keys::may_have(&tokens));
     let parsed = match joins {
         0 | 1 => statements(&PgDialect, tokens),
         _ => statements(&PgDialect, tokens.clone()).or_else(|error| statements(&NestedJoins, tokens).map_err(|_| error)),
@@ -97,6 +97,9 @@ fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement
     let mut statements = parsed.map_err(|e| parser_error(&e, sql))?;
     if has_parenthesized {
         statements.iter_mut().for_each(parenthesized_queries::join);
+    }
+    if has_keys {
+        statements.iter_mut().for_each(result_keys::respell);
     }
     if sql.len() >= long_lists::TEXT_BYTES_MIN {
         statements.iter_mut().for_each(long_lists::gather);
