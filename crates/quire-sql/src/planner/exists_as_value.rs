@@ -2,6 +2,8 @@
 //!
 //! The planner makes joins of them in a filter only. In a select list they are counts of rows, which it knows how to compute for all rows of
 //! the query around them at once. `x > ANY (SELECT …)` asks whether there is a row for which it is true, or NULL.
+//!
+//! In a condition an EXISTS stays a join, which would read all rows of its query. Where these do not depend on the row around it, it gets one.
 
 use std::sync::Arc;
 
@@ -19,6 +21,8 @@ use crate::planner::node_expressions::{from_within, rewritten};
 
 /// The rows among which a value is looked for.
 const AMONG: &str = "quire:among";
+/// What is selected of the row that shows that there is one.
+const FOUND: &str = "quire:found";
 
 /// The plan with counts for such expressions of its select lists.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -27,8 +31,13 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     }
     let changed = plan.transform_up_throughout(|node| {
         // In a filter the planner has joins for them.
-        if matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_)) {
-            return Ok(Transformed::no(node));
+        if is_condition(&node) {
+            return rewritten(node, |expr, _| match expr {
+                Expr::Exists(Exists { subquery, negated }) if is_independent(&subquery) && can_be_counted(&subquery)? => {
+                    Ok(Transformed::yes(Expr::Exists(Exists { subquery: first_row(subquery)?, negated })))
+                }
+                other => Ok(Transformed::no(other)),
+            });
         }
         let node = rewritten(node, |expr, inputs| match expr {
             Expr::SetComparison(compared) => by_existence(compared, inputs).map(Transformed::yes),
@@ -60,10 +69,25 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
     contains_node(plan, |node| {
         let is_selected = matches!(node, LogicalPlan::Projection(_));
         has_expression(node, |expr| match expr {
-            Expr::Exists(_) | Expr::InSubquery(_) => is_selected,
+            Expr::Exists(exists) => is_selected || is_condition(node) && is_independent(&exists.subquery),
+            Expr::InSubquery(_) => is_selected,
             other => matches!(other, Expr::SetComparison(_)),
         })
     })
+}
+
+fn is_condition(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_))
+}
+
+fn is_independent(subquery: &Subquery) -> bool {
+    subquery.outer_ref_columns.is_empty() && subquery.subquery.all_out_ref_exprs().is_empty()
+}
+
+/// A sub-query that gives one row if this gives any.
+fn first_row(subquery: Subquery) -> Result<Subquery> {
+    let plan = LogicalPlanBuilder::from(rows_of(&subquery)?).limit(0, Some(1))?.project([lit(true).alias(FOUND)])?.build()?;
+    Ok(Subquery { subquery: Arc::new(plan), ..subquery })
 }
 
 /// Whether a count of a sub-query's rows may stand for it. What is counted or numbered within it for the row around it, the planner would count
