@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quire_types::{ColumnDef, ColumnId, SqlType, TableDef, TableId};
+use quire_types::{ColumnDef, ColumnId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
@@ -11,17 +11,15 @@ use crate::ddl::composite_types::check_column_type;
 /// Columns of a table, as in Postgres.
 pub(crate) const COLUMNS_MAX: usize = 1600;
 
-/// A table with just columns, for CREATE TABLE AS.
-pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: Vec<(String, SqlType)>) -> Result<TableDef, SqlError> {
+/// A table with just columns, whose ids count from 1, for CREATE TABLE AS.
+pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: Vec<ColumnDef>) -> Result<TableDef, SqlError> {
     let mut seen = BTreeSet::new();
-    for (column, ty) in &columns {
-        check_column_type(column, *ty)?;
-        if !seen.insert(column.clone()) {
-            return Err(duplicate_column(column));
+    for column in &columns {
+        check_column_type(&column.name, column.ty)?;
+        if !seen.insert(column.name.as_str()) {
+            return Err(duplicate_column(&column.name));
         }
     }
-    let columns: Vec<ColumnDef> =
-        columns.into_iter().enumerate().map(|(i, (name, ty))| ColumnDef::new(ColumnId(i as u32 + 1), name, ty)).collect();
     Ok(TableDef {
         id: TableId(new_oid()),
         schema,

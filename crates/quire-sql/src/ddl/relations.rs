@@ -6,8 +6,8 @@ use datafusion::sql::sqlparser::ast::{
     CascadeOption, CreateTable, CreateView, Ident, SchemaName, Statement, Truncate, TruncateIdentityOption,
 };
 use quire_types::{
-    Catalog, CatalogChange, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId, TypeId, ViewDef,
-    ViewRead,
+    Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId,
+    TypeId, ViewDef, ViewRead,
 };
 
 use crate::SqlError;
@@ -139,7 +139,8 @@ impl StatementContext {
         let mut columns = Vec::with_capacity(query.columns.len());
         for (i, column) in query.columns.iter().enumerate() {
             let name = names.get(i).unwrap_or(&column.name).clone();
-            columns.push((name, if what == TABLE_AS { type_for_changes(column) } else { column.ty.stored() }));
+            let ty = if what == TABLE_AS { type_for_changes(column) } else { column.ty.stored() };
+            columns.push(ColumnDef { digits: column.digits, ..ColumnDef::new(ColumnId(i as u32 + 1), name, ty) });
         }
         let def = plain_table::plain_table(schema, name, columns)?;
         let id = def.id;
