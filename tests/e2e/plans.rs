@@ -112,6 +112,7 @@ async fn a_recursive_query_runs_by_a_kept_plan() -> Result<()> {
     served.expect(&above(57, 3), "57;8;9;10", true).await?;
     served.client.batch_execute("UPDATE child SET parent = 50 WHERE id = 8").await?;
     served.expect(&above(57, 3), "57;8;50;1", true).await?;
+    ensure!(served.operators().await? == 3, "operators were made anew");
     ensure!(served.ask(&above(9, 2)).await?.0 == "9;10;1");
     // Runs at the same time have their own rows.
     let (other, short, long) = (served.quire.connect().await?, above(57, 3), above(1, 5));
@@ -119,6 +120,19 @@ async fn a_recursive_query_runs_by_a_kept_plan() -> Result<()> {
         let answers = tokio::try_join!(answer(&served.client, &short), answer(&other, &long))?;
         ensure!(answers == ("57;8;50;1".into(), "1;2;3;4;5;6".into()), "{answers:?}");
     }
+    // A term whose operators run for each step, with other constants in each run.
+    let last = |end: u32| {
+        format!(
+            "WITH RECURSIVE r(i) AS (SELECT 1 UNION SELECT i + (row_number() OVER (ORDER BY i))::int FROM r WHERE i < {end})
+            SELECT max(i), count(*) FROM r"
+        )
+    };
+    served.keep(&last(5)).await?;
+    let before = served.operators().await?;
+    for end in [5, 9, 2] {
+        served.expect(&last(end), &format!("{end}|{end}"), true).await?;
+    }
+    ensure!(served.operators().await? == before + 3, "operators were made anew");
     served.quire.stop().await
 }
 

@@ -35,12 +35,14 @@ use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJo
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::work_table::WorkTableExec;
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 use quire_optimizer::{is_less_known, rules_of_run};
 use quire_walk::{PlanWalk, Walk};
@@ -231,11 +233,14 @@ fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<b
         || plan.is::<NestedLoopJoinExec>()
         || plan.is::<PlaceholderRowExec>()
         || plan.is::<ProjectionExec>()
+        || plan.is::<RecursiveQueryExec>()
         || plan.is::<RepartitionExec>()
         || plan.is::<ScalarSubqueryExec>()
         || plan.is::<SortExec>()
         || plan.is::<SortPreservingMergeExec>()
         || plan.is::<WindowAggExec>()
+        // The copy of its recursion makes it anew.
+        || plan.is::<WorkTableExec>()
         || is_less_known(plan.as_ref())
         // A column that is the same constant in all inputs counts as sorted, and other constants may differ.
         || (plan.is::<UnionExec>() && !has_constants);
@@ -282,7 +287,7 @@ fn is_in_statistics(plan: &Arc<dyn ExecutionPlan>) -> bool {
 /// Whether some of a plan's tables are not read: what they have to tell has been taken from statistics.
 fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result<bool> {
     fn scans(plan: &Arc<dyn ExecutionPlan>) -> usize {
-        usize::from(plan.is::<ScanExec>()) + plan.children().into_iter().map(scans).sum::<usize>()
+        usize::from(plan.is::<ScanExec>() || plan.is::<WorkTableExec>()) + plan.children().into_iter().map(scans).sum::<usize>()
     }
     let mut wanted = 0;
     plan.apply_throughout(|node| {
