@@ -91,6 +91,7 @@ files! {
     functions_math,
     functions_numbers,
     functions_of_numbers,
+    functions_parameter_names,
     functions_quoted_arguments,
     functions_regexp,
     functions_strings,

@@ -44,3 +44,4 @@ pub(crate) mod user_types;
 pub(crate) mod view_references;
 pub(crate) mod views_as_now;
 pub(crate) mod whole_rows;
+mod written_columns;

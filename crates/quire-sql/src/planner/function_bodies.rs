@@ -18,6 +18,7 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::oids::schema_name;
 use crate::syntax::bound_parameters;
+use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::pg_statement::Command;
 use crate::{SqlError, values};
@@ -97,7 +98,8 @@ impl StatementContext {
                 (last, returns_changed) = (None, false);
                 continue;
             };
-            returns_changed = gives_changed_rows(&statement);
+            returns_changed =
+                gives_changed_rows(&statement) || matches!(&*statement, Statement::Query(query) if !changes_within(query).is_empty());
             last = self.columns_of(*statement, &types).await.map_err(SqlError::without_place)?;
         }
         // What RETURNING gives is looked at when it is there.
@@ -146,7 +148,7 @@ impl StatementContext {
         let given: Vec<Option<WireType>> = types.iter().copied().map(Some).collect();
         let statement = self.resolve(bound_parameters::with_row_types(statement, &given))?;
         Ok(match &statement {
-            Statement::Query(_) => {
+            Statement::Query(query) if changes_within(query).is_empty() => {
                 let nulls = bound_parameters::with_nulls(statement.clone(), types);
                 Some(query::plan_shown(&self.context, nulls).await?.columns)
             }

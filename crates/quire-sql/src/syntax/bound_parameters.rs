@@ -17,7 +17,7 @@ use crate::base::result::{ParamValue, WireType};
 use crate::syntax::casts::{cast_to, integer_literal, null_array, scalar_literal};
 use crate::syntax::column_names::{column_name, is_column, name_columns};
 use crate::syntax::identifiers::fold;
-use crate::syntax::window_frames;
+use crate::syntax::{bound_keys, window_frames};
 use crate::values::{Shape, Style, write_array};
 
 /// A longer array is one constant: to plan each of its items would take longer than most statements run.
@@ -86,6 +86,7 @@ pub(crate) fn with_values(mut statement: Statement, types: &[WireType], given: &
             name_returned(items);
         }
         keep_types(&mut statement);
+        bound_keys::keep_values(&mut statement, types);
         let literals = given.iter().zip(types).map(|(v, t)| literal(v, *t)).collect::<Result<Vec<_>, _>>()?;
         replace(&mut statement, |n| literals[n - 1].clone());
     }

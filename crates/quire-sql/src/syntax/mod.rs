@@ -10,6 +10,7 @@ pub(crate) mod array_forms;
 pub(crate) mod array_subqueries;
 pub(crate) mod ast;
 pub(crate) mod balanced_conditions;
+mod bound_keys;
 pub(crate) mod bound_parameters;
 pub(crate) mod bracketed_namesakes;
 pub(crate) mod casts;
