@@ -6,7 +6,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, VisitorMut,
+    Expr, NamedWindowDefinition, NamedWindowExpr, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    Statement, VisitorMut,
 };
 use quire_walk::VisitMut;
 
@@ -96,6 +97,13 @@ impl Shadowed<'_> {
             if items.is_empty() { vec![item] } else { items }
         };
         select.projection = std::mem::take(&mut select.projection).into_iter().flat_map(spelled).collect();
+        // ORDER BY may name them.
+        for NamedWindowDefinition(_, window) in &mut select.named_window {
+            if let NamedWindowExpr::WindowSpec(spec) = window {
+                let keys = spec.partition_by.iter_mut().chain(spec.order_by.iter_mut().map(|key| &mut key.expr));
+                keys.for_each(|key| self.0.name_columns(key, &shadowed));
+            }
+        }
         let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|order| &mut order.kind) else { return };
         for key in keys.iter_mut().map(|key| &mut key.expr) {
             let mut written = key.clone();

@@ -3,7 +3,7 @@
 //! Plain selections are set out as PostgreSQL sets them out; others come back as they were written.
 
 use datafusion::sql::sqlparser::ast::{
-    GroupByExpr, JoinConstraint, JoinOperator, LimitClause, OrderByKind, Query, Select, SelectItem, SetExpr, TableFactor,
+    Expr, GroupByExpr, JoinConstraint, JoinOperator, LimitClause, OrderByKind, Query, Select, SelectItem, SetExpr, TableFactor,
 };
 use quire_functions::quoted;
 use quire_types::{SqlType, ViewDef};
@@ -14,6 +14,8 @@ use crate::names::views_as_now::{Wildcards, with_names, with_relations};
 use crate::pg_catalog::deparse::{Printer, as_written};
 use crate::pg_catalog::object_names::with_constants_named;
 use crate::pg_catalog::visible_catalog::Seen;
+use crate::syntax::casts::integer_literal;
+use crate::syntax::grouping::meant;
 use crate::syntax::identifiers::fold;
 
 /// The definition, with a semicolon at its end.
@@ -68,9 +70,15 @@ impl Writer {
         found.map(|(source, ty)| (qualified(source, name), ty))
     }
 
-    fn expression(&self, expr: &datafusion::sql::sqlparser::ast::Expr) -> Option<String> {
+    fn expression(&self, expr: &Expr) -> Option<String> {
         let columns = |table: Option<&str>, name: &str| self.column(table, name);
         Printer { columns: &columns, pretty: self.pretty }.print(expr).map(|printed| printed.text)
+    }
+
+    /// A name means a result before it means a column. `None` for one whose expression would be read as a position.
+    fn sort_key(&self, key: &Expr, select: &Select) -> Option<String> {
+        let Expr::Identifier(_) = key else { return self.expression(key) };
+        self.expression(Some(meant(key, &select.projection)).filter(|result| integer_literal(result).is_none())?)
     }
 
     fn query(&self, query: &Query, view: &ViewDef) -> Option<String> {
@@ -102,7 +110,7 @@ impl Writer {
                     (false, Some(false)) => " NULLS LAST",
                     _ => "",
                 };
-                Some(format!("{}{}{nulls}", self.expression(&key.expr)?, if ascending { "" } else { " DESC" }))
+                Some(format!("{}{}{nulls}", self.sort_key(&key.expr, select)?, if ascending { "" } else { " DESC" }))
             });
             out.push_str(&format!("\n  ORDER BY {}", keys.collect::<Option<Vec<_>>>()?.join(", ")));
         }
