@@ -75,6 +75,7 @@ files! {
     datetime_input,
     deferrable,
     definition_forms,
+    definitions_as_written,
     definitions_read_again,
     document_members,
     document_parts,

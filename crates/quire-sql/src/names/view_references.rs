@@ -7,18 +7,16 @@ use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias, TableFactor,
     VisitorMut,
 };
-use datafusion::sql::sqlparser::parser::Parser;
 use quire_types::{Catalog, ConstraintKind, TableDef, ViewDef, ViewRead};
 use quire_walk::{VisitMut, visit_relations, visit_relations_mut};
 
 use crate::names::planner_schema::PlannerSchema;
-use crate::syntax::dialect::PgDialect;
 use crate::syntax::identifiers::split;
+use crate::syntax::parse;
 
 /// The query that the user wrote: a view is kept within one that names its columns.
 pub(crate) fn written(view: &ViewDef) -> Option<Query> {
-    let mut statements = Parser::parse_sql(&PgDialect, &view.sql).ok()?;
-    let Statement::Query(outer) = statements.pop()? else { return None };
+    let Statement::Query(outer) = parse::stored(&view.sql).ok()? else { return None };
     let SetExpr::Select(select) = *outer.body else { return None };
     match select.from.into_iter().next()?.relation {
         TableFactor::Derived { subquery, .. } => Some(*subquery),

@@ -154,6 +154,9 @@ impl Printer<'_> {
                 let ty = type_names::sql_type(&typed.data_type).ok()?;
                 self.cast(&self.constant(&typed.value.value)?, &with_digits(ty, &typed.data_type), Ty::Of(ty))
             }
+            // What fields and digits make of a value is said only where they are written.
+            Expr::Interval(interval) if interval.last_field.is_some() || interval.leading_precision.is_some() => return None,
+            Expr::Cast { data_type: DataType::Interval { fields: Some(_), .. }, .. } => return None,
             Expr::Interval(interval) => {
                 let mut value = interval.value.to_string();
                 if let Some(field) = &interval.leading_field {

@@ -200,7 +200,11 @@ fn qualified(source: &Source, name: &str) -> String {
 /// The selection of a query that is nothing else.
 fn plain(query: &Query) -> Option<&Select> {
     let SetExpr::Select(select) = query.body.as_ref() else { return None };
-    let ordinary = query.with.is_none() && select.distinct.is_none() && select.named_window.is_empty();
+    let ordinary = query.with.is_none()
+        && query.fetch.is_none()
+        && query.locks.is_empty()
+        && select.distinct.is_none()
+        && select.named_window.is_empty();
     ordinary.then_some(select)
 }
 

@@ -8,9 +8,7 @@ use datafusion::common::Result;
 use datafusion::datasource::ViewTable;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::parser::Statement as PlannerStatement;
 use datafusion::sql::sqlparser::ast::Statement;
-use datafusion::sql::sqlparser::parser::Parser;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -23,28 +21,27 @@ use crate::names::view_references;
 use crate::planner::changed_views::ChangedViewRows;
 use crate::planner::enum_order;
 use crate::planner::inherited_rows::{Beside, with_system_columns};
+use crate::planner::query::with_true_relations;
 use crate::planner::view_relations::Reads;
-use crate::syntax::dialect::PgDialect;
+use crate::syntax::parse;
 use crate::transaction::row_locks;
 use crate::transaction::scope::ScopeCell;
 
 impl ScopeCell {
     /// A view's query, as a relation.
     pub(crate) async fn plan_view(&self, view: &ViewDef, within: &Within) -> Result<Arc<dyn TableProvider>> {
-        let depth_max = self.state().ok_or_else(gone)?.read().config_options().sql_parser.recursion_limit;
-        let parser = Parser::new(&PgDialect).with_recursion_limit(depth_max.into()).try_with_sql(&view.sql);
-        let query = parser.and_then(|mut parser| parser.parse_statement()).map_err(|error| DataFusionError::SQL(Box::new(error), None))?;
+        let query = parse::stored(&view.sql).map_err(|error| DataFusionError::SQL(Box::new(error), None))?;
         let plan = self.plan_view_query(view, query, within).await?;
         Ok(Arc::new(ViewTable::new(plan, Some(view.sql.clone()))))
     }
 
     /// Likewise, of another query that names what the view's own does.
     pub(crate) async fn plan_view_query(&self, view: &ViewDef, mut query: Statement, within: &Within) -> Result<LogicalPlan> {
-        let state = self.state().ok_or_else(gone)?.read().clone();
+        let mut state = self.state().ok_or_else(gone)?.read().clone();
         view_references::pin(&mut query, &view.reads, &PlannerSchema::View { view: view.id, within: within.clone() });
         crate::syntax::normalize::rewrite(&mut query, true).map_err(quire_functions::functions::sql_error)?;
-        let query = PlannerStatement::Statement(Box::new(query));
-        let plan = enum_order::apply(Box::pin(state.statement_to_plan(query)).await?, &state)?;
+        let plan = Box::pin(with_true_relations(&mut state, query)).await?;
+        let plan = enum_order::apply(plan, &state)?;
         Ok(if view.options.security_barrier { quire_optimizer::guarded(plan) } else { plan })
     }
 }

@@ -23,12 +23,13 @@ use crate::syntax::parse::{self, Parsed};
 use crate::syntax::pg_statement::Command;
 use crate::{SqlError, values};
 
-/// Whether a statement changes rows and gives them.
+/// Whether a statement changes rows and gives some.
 fn gives_changed_rows(statement: &Statement) -> bool {
     match statement {
         Statement::Insert(insert) => insert.returning.is_some(),
         Statement::Update(update) => update.returning.is_some(),
         Statement::Delete(delete) => delete.returning.is_some(),
+        Statement::Query(query) => !changes_within(query).is_empty(),
         _ => false,
     }
 }
@@ -98,8 +99,7 @@ impl StatementContext {
                 (last, returns_changed) = (None, false);
                 continue;
             };
-            returns_changed =
-                gives_changed_rows(&statement) || matches!(&*statement, Statement::Query(query) if !changes_within(query).is_empty());
+            returns_changed = gives_changed_rows(&statement);
             last = self.columns_of(*statement, &types).await.map_err(SqlError::without_place)?;
         }
         // What RETURNING gives is looked at when it is there.

@@ -255,10 +255,16 @@ async fn with_arguments(state: &mut SessionState, statement: Statement, mut erro
     error
 }
 
+/// What the planner makes of a view's query or a policy's, with all columns; see [`TrueRelations`].
+pub(super) async fn with_true_relations(state: &mut SessionState, statement: Statement) -> Result<LogicalPlan, DataFusionError> {
+    state.register_relation_planner(Arc::new(TrueRelations::default()))?;
+    wide_lists::statement_to_plan(state, statement).await
+}
+
 /// What the planner makes of a statement; see [`NamedColumns`] and [`TrueRelations`].
 async fn with_named_columns(state: &mut SessionState, statement: Statement) -> Result<LogicalPlan, DataFusionError> {
+    let Some(named) = NamedColumns::of(&statement) else { return with_true_relations(state, statement).await };
     state.register_relation_planner(Arc::new(TrueRelations::default()))?;
-    let Some(named) = NamedColumns::of(&statement) else { return wide_lists::statement_to_plan(state, statement).await };
     let named = Arc::new(named);
     state.register_relation_planner(named.clone())?;
     match wide_lists::statement_to_plan(state, statement.clone()).await {

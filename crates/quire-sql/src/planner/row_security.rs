@@ -14,7 +14,6 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, lit};
-use datafusion::sql::parser::Statement as PlannerStatement;
 use datafusion::sql::sqlparser::ast::Statement;
 use quire_functions::functions::sql_error;
 use quire_types::{
@@ -27,6 +26,7 @@ use crate::base::builtin::{DATABASE, TEMP_SCHEMA};
 use crate::names::planner_schema::{PlannerSchema, Within};
 use crate::names::view_references;
 use crate::planner::node_expressions::rewritten;
+use crate::planner::query::with_true_relations;
 use crate::planner::view_relations::OWN_TABLE;
 use crate::syntax::expressions::{parse_sql_expression, quoted};
 use crate::syntax::normalize::rewrite;
@@ -199,8 +199,8 @@ impl ScopeCell {
         view_references::pin(&mut query, &expr.reads, &schema);
         rewrite(&mut query, true).map_err(sql_error)?;
         let gone = || DataFusionError::Internal("the session of this policy is gone".into());
-        let state = self.state().ok_or_else(gone)?.read().clone();
-        let plan = Box::pin(state.statement_to_plan(PlannerStatement::Statement(Box::new(query)))).await?;
+        let mut state = self.state().ok_or_else(gone)?.read().clone();
+        let plan = Box::pin(with_true_relations(&mut state, query)).await?;
         let LogicalPlan::Projection(selected) = &plan else { return Err(DataFusionError::Internal("a policy selects nothing".into())) };
         let LogicalPlan::Filter(filter) = selected.input.as_ref() else {
             return Err(DataFusionError::Internal("a policy has no condition".into()));

@@ -87,7 +87,10 @@ macro_rules! dialect {
             }
 
             fn parse_infix(&self, parser: &mut Parser, expr: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-                collated(parser, expr).or_else(|| between_symmetric(parser, expr)).or_else(|| among_subqueries(parser, expr))
+                collated(parser, expr)
+                    .or_else(|| distinct_from(parser, expr))
+                    .or_else(|| between_symmetric(parser, expr))
+                    .or_else(|| among_subqueries(parser, expr))
             }
 
             fn prec_value(&self, precedence: Precedence) -> u8 {
@@ -182,17 +185,27 @@ fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     (!says_more).then(|| parser.parse_identifier().map(Expr::Identifier))
 }
 
-/// `~1 + 1`: such an operator takes the whole sum.
+/// `-2 ^ 2` is `(-2) ^ 2`, and in `~1 + 1` the operator takes the whole sum. An operand that begins with such an operator gets parentheses:
+/// definitions are kept as text, where `- -1` would be written as a comment.
 fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-    let op = match parser.peek_token_ref().token {
-        Token::Tilde => UnaryOperator::BitwiseNot,
-        Token::AtSign => UnaryOperator::PGAbs,
-        Token::PGSquareRoot => UnaryOperator::PGSquareRoot,
-        Token::PGCubeRoot => UnaryOperator::PGCubeRoot,
-        _ => return None,
-    };
+    let (op, precedence) = prefix_operator(&parser.peek_token_ref().token)?;
     parser.advance_token();
-    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::PgOther)).map(|expr| Expr::UnaryOp { op, expr: Box::new(expr) }))
+    let has_another = prefix_operator(&parser.peek_token_ref().token).is_some();
+    let operand = parser.parse_subexpr(POSTGRES.prec_value(precedence)).map(Box::new);
+    Some(operand.map(|operand| Expr::UnaryOp { op, expr: if has_another { Box::new(Expr::Nested(operand)) } else { operand } }))
+}
+
+/// With what ends its operand.
+fn prefix_operator(token: &Token) -> Option<(UnaryOperator, Precedence)> {
+    Some(match token {
+        Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
+        Token::Plus => (UnaryOperator::Plus, Precedence::AtTz),
+        Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
+        Token::AtSign => (UnaryOperator::PGAbs, Precedence::PgOther),
+        Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, Precedence::PgOther),
+        Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, Precedence::PgOther),
+        _ => return None,
+    })
 }
 
 fn keyword(token: &Token) -> Keyword {
@@ -274,6 +287,19 @@ fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError
         let collation = parser.parse_object_name(false)?;
         Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })
     })
+}
+
+/// `a IS DISTINCT FROM b AND c`: the parser would take all that follows for the right side.
+fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let compared = if parser.parse_keywords(&[K::IS, K::DISTINCT, K::FROM]) {
+        Expr::IsDistinctFrom
+    } else if parser.parse_keywords(&[K::IS, K::NOT, K::DISTINCT, K::FROM]) {
+        Expr::IsNotDistinctFrom
+    } else {
+        return None;
+    };
+    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::Is)).map(|right| compared(Box::new(expr.clone()), Box::new(right))))
 }
 
 /// `x BETWEEN SYMMETRIC a AND b`, which holds with the bounds in either order.

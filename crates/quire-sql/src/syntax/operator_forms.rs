@@ -1,4 +1,4 @@
-//! Operators that the parser binds otherwise than Postgres, or the planner does not know.
+//! Operators that the planner does not know.
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArguments, ObjectNamePart, UnaryOperator, Value, ValueWithSpan};
 use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, is_own_pattern, like_pattern, similar_pattern};
@@ -14,12 +14,6 @@ use crate::syntax::identifiers::fold;
 
 pub(crate) fn rewrite(expr: &mut Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Result<(), SqlError> {
     match expr {
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr: power } if is_power(power) => {
-            let mut power = std::mem::replace(power.as_mut(), Expr::Value(Value::Null.into()));
-            negate_base(&mut power);
-            *expr = power;
-        }
-        Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) => bind_distinct(expr),
         Expr::Collate { expr: inner, collation } => {
             collations::check(collation)?;
             // Text is compared byte by byte everywhere.
@@ -110,48 +104,6 @@ fn like(left: Box<Expr>, right: Box<Expr>, negated: bool) -> Expr {
 
 fn ilike(left: Box<Expr>, right: Box<Expr>, negated: bool) -> Expr {
     Expr::ILike { negated, any: false, expr: left, pattern: right, escape_char: None }
-}
-
-fn is_power(expr: &Expr) -> bool {
-    matches!(expr, Expr::BinaryOp { op: BinaryOperator::PGExp, .. })
-}
-
-/// `-2 ^ 2` is `(-2) ^ 2`: the sign binds tighter.
-fn negate_base(power: &mut Expr) {
-    if let Expr::BinaryOp { left, op: BinaryOperator::PGExp, .. } = power {
-        if is_power(left) {
-            return negate_base(left);
-        }
-        let base = std::mem::replace(left.as_mut(), Expr::Value(Value::Null.into()));
-        **left = Expr::Nested(Box::new(Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(base) }));
-    }
-}
-
-/// `a IS DISTINCT FROM b AND c` is `(a IS DISTINCT FROM b) AND c`; the parser takes all that follows for the right side.
-fn bind_distinct(expr: &mut Expr) {
-    let (left, right, negated) = match expr {
-        Expr::IsDistinctFrom(left, right) => (left, right, false),
-        Expr::IsNotDistinctFrom(left, right) => (left, right, true),
-        _ => return,
-    };
-    if !is_logical(right) {
-        return;
-    }
-    let empty = || Expr::Value(Value::Null.into());
-    let left = Box::new(std::mem::replace(left.as_mut(), empty()));
-    let mut tree = std::mem::replace(right.as_mut(), empty());
-    let mut leaf = &mut tree;
-    while is_logical(leaf) {
-        let Expr::BinaryOp { left, .. } = leaf else { return };
-        leaf = left;
-    }
-    let operand = Box::new(std::mem::replace(leaf, empty()));
-    *leaf = if negated { Expr::IsNotDistinctFrom(left, operand) } else { Expr::IsDistinctFrom(left, operand) };
-    *expr = tree;
-}
-
-fn is_logical(expr: &Expr) -> bool {
-    matches!(expr, Expr::BinaryOp { op: BinaryOperator::And | BinaryOperator::Or, .. })
 }
 
 fn text(value: String) -> Expr {

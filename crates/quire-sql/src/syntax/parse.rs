@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use datafusion::sql::sqlparser::dialect::Dialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Span, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Span, TokenWithSpan, Tokenizer};
 
 use crate::SqlError;
 use crate::base::errors::parser_error;
@@ -16,7 +16,7 @@ use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::syntax::source_text::SourceText;
 use crate::syntax::tokens::{self, Piece};
 use crate::syntax::words::keyword;
-use crate::syntax::{catalog_queries, depth_limit, long_lists, parenthesized_queries, result_keys};
+use crate::syntax::{catalog_queries, depth_limit, long_lists, parenthesized_queries, respelled, result_keys};
 
 /// Characters of SQL text in logs.
 const LOGGED_CHARACTERS: usize = 500;
@@ -47,6 +47,15 @@ pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
         Command::Pg(_) => Err(SqlError::syntax("such a statement cannot stand here")),
     };
     split(&Arc::<str>::from(sql).into())?.into_iter().map(statement).collect()
+}
+
+/// A view's query as the catalog has it.
+pub(crate) fn stored(sql: &str) -> Result<Statement, ParserError> {
+    let tokens = respelled::of_printed(Tokenizer::new(&PgDialect, sql).tokenize_with_location()?);
+    let mut statement =
+        Parser::new(&PgDialect).with_recursion_limit(depth_limit::PARSER_LEVELS).with_tokens_with_locations(tokens).parse_statement()?;
+    result_keys::respell(&mut statement);
+    Ok(statement)
 }
 
 /// Splits a query string. 42601 when it does not parse, 54001 when it is nested too deeply.

@@ -54,6 +54,19 @@ fn keys_as_lists(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     tokens.splice(open + 1..end, keys);
 }
 
+/// The tokens of a statement that was printed: it has the parser's spelling, but for these parentheses.
+pub(super) fn of_printed(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let mut i = 0;
+    while i < tokens.len() {
+        if matches!(keyword(tokens.get(i)), Keyword::CUBE | Keyword::ROLLUP) && is(tokens.get(i + 1), &Token::LParen) {
+            keys_as_lists(&mut tokens, i + 1);
+        }
+        i += 1;
+    }
+    tokens
+}
+
 /// Spellings that may stand anywhere in a statement.
 fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut i = 0;
