@@ -261,7 +261,7 @@ impl Printer<'_> {
     fn constant(&self, value: &Value) -> Option<Printed> {
         Some(match value {
             Value::Number(digits, _) => Printed { bare: Some(digits.clone()), ..simple(digits.clone(), Ty::Of(number_type(digits))) },
-            Value::SingleQuotedString(text) => {
+            Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => {
                 Printed { bare: Some(escaped(text)), ..simple(format!("{}::text", escaped(text)), Ty::Literal) }
             }
             Value::Boolean(truth) => simple(truth.to_string(), Ty::Of(SqlType::Bool)),

@@ -21,6 +21,7 @@ use crate::syntax::bound_parameters;
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::pg_statement::Command;
+use crate::syntax::string_constants::printed;
 use crate::{SqlError, values};
 
 /// Whether a statement changes rows and gives some.
@@ -66,7 +67,7 @@ impl StatementContext {
                     reads.push(read);
                 }
             }
-            texts.push(statement.to_string());
+            texts.push(printed(statement));
         }
         Ok((texts.join("; "), reads))
     }

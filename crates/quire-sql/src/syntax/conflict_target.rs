@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::SqlError;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
+use crate::syntax::string_constants::spelled;
 use crate::syntax::words::{at, closing, is, keyword, listed};
 
 const KEY: &str = "quire:key ";
@@ -52,11 +53,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
 }
 
 fn text(tokens: &[TokenWithSpan]) -> String {
-    let texts = tokens.iter().map(|token| match &token.token {
-        Token::SingleQuotedString(text) => format!("'{}'", text.replace('\'', "''")),
-        other => other.to_string(),
-    });
-    texts.collect::<Vec<_>>().join(" ")
+    tokens.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ")
 }
 
 /// What an ON CONFLICT says of the index that it means.

@@ -2,11 +2,13 @@
 
 use std::any::TypeId;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
+
+use crate::syntax::string_constants::can_be_plain;
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
@@ -160,6 +162,10 @@ fn constant_or_column(parser: &mut Parser) -> Option<Result<Expr, ParserError>> 
     };
     match &parser.peek_token_ref().token {
         Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => Some(parser.parse_value().map(Expr::Value)),
+        Token::DollarQuotedString(text) if can_be_plain(&text.value) => {
+            let value = Value::SingleQuotedString(text.value.clone());
+            Some(Ok(Expr::Value(value.with_span(parser.next_token().span))))
+        }
         Token::Word(word) if matches!(word.keyword, Keyword::NoKeyword | Keyword::ID | Keyword::NAME) => {
             ends_name(&parser.peek_nth_token_ref(1).token).then(|| parser.parse_identifier().map(Expr::Identifier))
         }

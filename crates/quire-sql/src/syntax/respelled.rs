@@ -14,6 +14,7 @@ use crate::base::errors::syntax_error;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::function_forms::{ALL_ATTRIBUTES, VARIADIC_MARK};
 use crate::syntax::select_into;
+use crate::syntax::string_constants::printable;
 use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::syntax::{
     conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_insert, tokens_locking,
@@ -24,12 +25,14 @@ use crate::syntax::{
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let statement = tokens_table::rewrite(tokens_insert::rewrite(storage_clauses::leave_out(statement)?));
     let statement = expressions(tokens_subscripts::rewrite(tokens_locking::rewrite(tokens_only::rewrite(statement))));
-    whole_statement(tokens_ddl::rewrite(tokens_sequence::rewrite(statement)))
+    let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER);
+    let statement = whole_statement(tokens_ddl::rewrite(tokens_sequence::rewrite(statement)))?;
+    Ok(if defines { printable(statement) } else { statement })
 }
 
 /// A part of a statement that the parser does not know, with types and expressions in its spelling.
 pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    expressions(tokens_subscripts::rewrite(tokens_table::rewrite(part)))
+    printable(expressions(tokens_subscripts::rewrite(tokens_table::rewrite(part))))
 }
 
 /// The parser's tree of such a statement.

@@ -16,6 +16,7 @@ use crate::syntax::routines::{
     ArgumentSyntax, BodySyntax, CreateAggregate, CreateRoutine, NamedType, RoutineAction, RoutineKind, RoutineName, RoutineOption,
     RoutineStatement, TypeSyntax,
 };
+use crate::syntax::string_constants::{printable, spelled};
 use crate::syntax::words::is_word;
 
 /// The statement, when it is one of these.
@@ -89,13 +90,13 @@ pub(crate) fn as_text(tokens: &[TokenWithSpan]) -> String {
         if at > 0 && !is_dot(at) && !is_dot(at - 1) {
             out.push(' ');
         }
-        out.push_str(&token.token.to_string());
+        out.push_str(&spelled(&token.token));
     }
     out
 }
 
 pub(crate) fn expression(tokens: &[TokenWithSpan]) -> Result<Expr, SqlError> {
-    let tokens = respelled(tokens.to_vec())?;
+    let tokens = printable(respelled(tokens.to_vec())?);
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
     let expr = parser.parse_expr().map_err(|error| parser_error(&error, ""))?;
     match parser.peek_token() {

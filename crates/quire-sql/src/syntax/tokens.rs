@@ -9,6 +9,7 @@ use crate::syntax::dialect::PgDialect;
 use crate::syntax::own_database::OwnDatabase;
 use crate::syntax::pg_statement::{self, PgStatement};
 use crate::syntax::respelled::respelled;
+use crate::syntax::string_constants::can_be_plain;
 use crate::syntax::words::at;
 use crate::syntax::{access_parser, routine_parser, schema_elements, unicode_escapes};
 use crate::values::bit_digits;
@@ -108,6 +109,7 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
             Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
                 token.token = Token::SingleQuotedString(std::mem::take(text));
             }
+            Token::EscapedStringLiteral(text) if can_be_plain(text) => token.token = Token::SingleQuotedString(std::mem::take(text)),
             // X'1F' are bits, too.
             Token::HexStringLiteral(hex) => *token = bits(&format!("x{hex}"), token.span)?,
             Token::SingleQuotedByteStringLiteral(digits) => *token = bits(digits, token.span)?,

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::expressions::parse_sql_expression;
+use crate::syntax::string_constants::spelled;
 use crate::syntax::words::{at, is, keyword, word};
 
 /// What is set within a column: the places on the way to it, and the value.
@@ -69,14 +70,6 @@ fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
         tokens.splice(next..close, [at(span, Token::Period), at(span, Token::make_word(&text, Some('"')))]);
         end = end + 2 - (close - next);
         next += 2;
-    }
-}
-
-/// As it is read again.
-fn spelled(token: &Token) -> String {
-    match token {
-        Token::SingleQuotedString(text) => format!("'{}'", text.replace('\'', "''")),
-        token => token.to_string(),
     }
 }
 

@@ -1,0 +1,50 @@
+//! One kind of string constant, however it was quoted; and another one for those that would not be printed as they are.
+//!
+//! Definitions are kept as the text that the parser prints. Of a plain constant it takes a quote behind a quote or a backslash for one that is
+//! escaped already, so `'a''''b'` would come back as `'a''b'`. Those with `E` it prints right.
+
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_walk::visit_expressions_mut;
+
+/// Whether a plain constant with this text is printed so that it can be read again.
+pub(super) fn can_be_plain(text: &str) -> bool {
+    !text.contains("''") && !text.contains("\\'")
+}
+
+/// Makes the constants of a definition fit to be printed.
+pub(super) fn printable(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    for token in &mut tokens {
+        if let Token::SingleQuotedString(text) = &mut token.token
+            && !can_be_plain(text)
+        {
+            token.token = Token::EscapedStringLiteral(std::mem::take(text));
+        }
+    }
+    tokens
+}
+
+/// The text of a statement that was read as no definition.
+pub(crate) fn printed(mut statement: Statement) -> String {
+    let _: ControlFlow<()> = visit_expressions_mut(&mut statement, |expr| {
+        if let Expr::Value(value) = expr
+            && let Value::SingleQuotedString(text) = &mut value.value
+            && !can_be_plain(text)
+        {
+            value.value = Value::EscapedStringLiteral(std::mem::take(text));
+        }
+        ControlFlow::Continue(())
+    });
+    statement.to_string()
+}
+
+/// A token as it is read again: the tokenizer prints quotes within it as they are.
+pub(super) fn spelled(token: &Token) -> String {
+    match token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => format!("'{}'", text.replace('\'', "''")),
+        Token::Word(word) if word.quote_style == Some('"') => format!("\"{}\"", word.value.replace('"', "\"\"")),
+        token => token.to_string(),
+    }
+}
