@@ -21,7 +21,6 @@ use crate::syntax::bound_parameters;
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::pg_statement::Command;
-use crate::syntax::string_constants::printed;
 use crate::{SqlError, values};
 
 /// Whether a statement changes rows and gives some.
@@ -67,7 +66,7 @@ impl StatementContext {
                     reads.push(read);
                 }
             }
-            texts.push(printed(statement));
+            texts.push(statement.to_string());
         }
         Ok((texts.join("; "), reads))
     }

@@ -305,7 +305,7 @@ fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Parser
     } else {
         return None;
     };
-    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::Is)).map(|right| compared(Box::new(expr.clone()), Box::new(right))))
+    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|right| compared(Box::new(expr.clone()), Box::new(right))))
 }
 
 /// `x BETWEEN SYMMETRIC a AND b`, which holds with the bounds in either order.

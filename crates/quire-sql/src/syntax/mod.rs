@@ -78,7 +78,7 @@ pub(crate) mod short_texts;
 mod sorted_namesakes;
 pub(crate) mod source_text;
 pub(crate) mod storage_clauses;
-pub(crate) mod string_constants;
+mod string_constants;
 pub(crate) mod subquery_keys;
 pub(crate) mod tokens;
 pub(crate) mod tokens_ddl;

@@ -156,7 +156,6 @@ impl VisitorMut for Rewriter {
         function_forms::attributes_as_subscripts(expr);
         if let Expr::Cast { expr: inner, data_type, .. } = expr {
             exact_literal(inner, data_type);
-            padded_literal(inner, data_type);
         }
         if let Expr::BinaryOp { op, .. } = expr {
             operator_forms::unqualify(op);
@@ -331,18 +330,6 @@ fn exact_literal(literal: &mut Expr, data_type: &DataType) {
     let Value::Number(digits, _) = &value.value else { return };
     if matches!(sql_type(data_type), Ok(SqlType::Float4 | SqlType::Float8 | SqlType::Numeric { .. })) {
         *literal = Expr::Value(Value::SingleQuotedString(digits.replace('_', "")).into());
-    }
-}
-
-/// `'a  '::bpchar`, as dumps write what a `char(n)` is compared with: without a length the type is `text` here, whose blanks would count.
-fn padded_literal(literal: &Expr, data_type: &mut DataType) {
-    if let (Expr::Value(value), DataType::Custom(name, length)) = (literal, data_type)
-        && let Value::SingleQuotedString(text) = &value.value
-        && text.ends_with(' ')
-        && length.is_empty()
-        && name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold(name) == "bpchar")
-    {
-        length.push(text.chars().count().to_string());
     }
 }
 

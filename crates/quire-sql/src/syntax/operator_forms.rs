@@ -11,6 +11,7 @@ use crate::syntax::casts::cast_parts;
 use crate::syntax::collations;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
+use crate::syntax::string_constants::constant;
 
 pub(crate) fn rewrite(expr: &mut Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Result<(), SqlError> {
     match expr {
@@ -107,7 +108,7 @@ fn ilike(left: Box<Expr>, right: Box<Expr>, negated: bool) -> Expr {
 }
 
 fn text(value: String) -> Expr {
-    Expr::Value(Value::SingleQuotedString(value).into())
+    Expr::Value(constant(value).into())
 }
 
 /// A pattern in other words: here if it is a constant, or else by a function where the statement runs.
@@ -118,7 +119,7 @@ fn escaped(
     function: &str,
 ) -> Result<Expr, SqlError> {
     match literal(pattern) {
-        Some(constant) => Ok(text(in_words(&constant, escape)?)),
+        Some(written) => Ok(text(in_words(&written, escape)?)),
         None => Ok(call(function, vec![pattern.clone(), text(escape.map(String::from).unwrap_or_default())])),
     }
 }

@@ -25,7 +25,8 @@ use crate::syntax::{
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let statement = tokens_table::rewrite(tokens_insert::rewrite(storage_clauses::leave_out(statement)?));
     let statement = expressions(tokens_subscripts::rewrite(tokens_locking::rewrite(tokens_only::rewrite(statement))));
-    let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER);
+    // A type keeps no expression, and the parser takes only plain constants for the labels of an enum.
+    let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER) && keyword(statement.get(1)) != Keyword::TYPE;
     let statement = whole_statement(tokens_ddl::rewrite(tokens_sequence::rewrite(statement)))?;
     Ok(if defines { printable(statement) } else { statement })
 }

@@ -3,11 +3,8 @@
 //! Definitions are kept as the text that the parser prints. Of a plain constant it takes a quote behind a quote or a backslash for one that is
 //! escaped already, so `'a''''b'` would come back as `'a''b'`. Those with `E` it prints right.
 
-use std::ops::ControlFlow;
-
-use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
+use datafusion::sql::sqlparser::ast::Value;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
-use quire_walk::visit_expressions_mut;
 
 /// Whether a plain constant with this text is printed so that it can be read again.
 pub(super) fn can_be_plain(text: &str) -> bool {
@@ -26,24 +23,15 @@ pub(super) fn printable(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// The text of a statement that was read as no definition.
-pub(crate) fn printed(mut statement: Statement) -> String {
-    let _: ControlFlow<()> = visit_expressions_mut(&mut statement, |expr| {
-        if let Expr::Value(value) = expr
-            && let Value::SingleQuotedString(text) = &mut value.value
-            && !can_be_plain(text)
-        {
-            value.value = Value::EscapedStringLiteral(std::mem::take(text));
-        }
-        ControlFlow::Continue(())
-    });
-    statement.to_string()
+/// A constant that a rewrite makes, in what may be a definition.
+pub(super) fn constant(text: String) -> Value {
+    if can_be_plain(&text) { Value::SingleQuotedString(text) } else { Value::EscapedStringLiteral(text) }
 }
 
 /// A token as it is read again: the tokenizer prints quotes within it as they are.
 pub(super) fn spelled(token: &Token) -> String {
     match token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => format!("'{}'", text.replace('\'', "''")),
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => constant(text.clone()).to_string(),
         Token::Word(word) if word.quote_style == Some('"') => format!("\"{}\"", word.value.replace('"', "\"\"")),
         token => token.to_string(),
     }

@@ -85,6 +85,11 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
         let (before, after) = tokens.split_at_mut(next);
         let token = &mut after[0];
         let follows_number = std::mem::replace(&mut after_number, matches!(token.token, Token::Number(..)));
+        if let Token::EscapedStringLiteral(text) = &mut token.token
+            && can_be_plain(text)
+        {
+            token.token = Token::SingleQuotedString(std::mem::take(text));
+        }
         match &mut token.token {
             Token::EOF => continue,
             Token::Word(word) if follows_number && word.quote_style.is_none() => {
@@ -109,7 +114,6 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
             Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
                 token.token = Token::SingleQuotedString(std::mem::take(text));
             }
-            Token::EscapedStringLiteral(text) if can_be_plain(text) => token.token = Token::SingleQuotedString(std::mem::take(text)),
             // X'1F' are bits, too.
             Token::HexStringLiteral(hex) => *token = bits(&format!("x{hex}"), token.span)?,
             Token::SingleQuotedByteStringLiteral(digits) => *token = bits(digits, token.span)?,
