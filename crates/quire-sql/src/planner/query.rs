@@ -255,7 +255,7 @@ async fn with_arguments(state: &mut SessionState, statement: Statement, mut erro
     error
 }
 
-/// What the planner makes of a view's query or a policy's, with all columns; see [`TrueRelations`].
+/// What the planner makes of a statement whose scans have all columns, as those of views and policies do; see [`TrueRelations`].
 pub(super) async fn with_true_relations(state: &mut SessionState, statement: Statement) -> Result<LogicalPlan, DataFusionError> {
     state.register_relation_planner(Arc::new(TrueRelations::default()))?;
     wide_lists::statement_to_plan(state, statement).await
