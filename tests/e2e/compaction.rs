@@ -35,7 +35,7 @@ async fn write(client: &Client, half: i64, rounds: i64) -> Result<()> {
 }
 
 /// The paths of all segments below the object store's directory.
-fn objects(dir: &Path) -> Result<BTreeSet<String>> {
+pub(super) fn objects(dir: &Path) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     let segments = dir.join("segments");
     if !segments.exists() {

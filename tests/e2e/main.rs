@@ -30,6 +30,7 @@ mod join_keys;
 mod keepalive;
 mod large_arrays;
 mod long_statements;
+mod many_statements;
 mod members;
 mod memory;
 mod node_certificates;

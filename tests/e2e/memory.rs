@@ -184,3 +184,122 @@ async fn rows_that_spill_between_partitions_arrive() -> Result<()> {
     }
     quire.stop().await
 }
+
+/// Rows of about 1,000 bytes, as a query: 1,000 of them are a megabyte.
+fn wide_rows(rows: u32) -> String {
+    format!("SELECT g AS a, repeat('x', 1000) || g AS b FROM generate_series(1, {rows}) g")
+}
+
+async fn runs_out_of_memory(client: &Client, statement: &str) -> Result<()> {
+    let error = client.batch_execute(statement).await.err().with_context(|| format!("{statement}: it fits"))?;
+    ensure!(error.code().is_some_and(|code| code.code() == "53200"), "{statement}: {error:?}");
+    Ok(())
+}
+
+/// Each statement would hold several times the limit. With a tenth or less of the rows it succeeds, so the failed one has left nothing behind.
+#[tokio::test]
+async fn rows_that_a_statement_holds_count_against_the_limit() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (a int PRIMARY KEY, b text); CREATE TABLE narrow (a int PRIMARY KEY, b text)").await?;
+    client.batch_execute("INSERT INTO narrow SELECT g, 'x' FROM generate_series(1, 100000) g").await?;
+    let statements: [fn(u32) -> String; 9] = [
+        |rows| format!("CREATE TEMP TABLE scratch AS {}", wide_rows(rows)),
+        |rows| format!("INSERT INTO t {} RETURNING a", wide_rows(rows)),
+        |rows| format!("INSERT INTO t {} ON CONFLICT DO NOTHING", wide_rows(rows)),
+        |rows| format!("INSERT INTO t (a) SELECT generate_series(1, {rows} * 5) ON CONFLICT DO NOTHING"),
+        |rows| {
+            format!("INSERT INTO narrow SELECT generate_series(1, {rows}) ON CONFLICT (a) DO UPDATE SET b = repeat('x', 1000) || narrow.a")
+        },
+        |rows| format!("UPDATE narrow SET b = repeat('x', 1000) || a WHERE a <= {rows} RETURNING a"),
+        |rows| format!("WITH i AS (INSERT INTO t {} RETURNING *) SELECT count(*), max(length(b)) FROM i", wide_rows(rows)),
+        |rows| format!("WITH d AS (DELETE FROM narrow WHERE a <= {rows} RETURNING repeat('x', 1000) || a AS b) SELECT max(b) FROM d"),
+        |rows| {
+            let varying = format!("SELECT *, random() FROM ({}) q", wide_rows(rows));
+            format!("WITH r AS ({varying}), i AS (INSERT INTO t (a) SELECT max(a) FROM r) SELECT count(*) FROM r")
+        },
+    ];
+    for statement in statements {
+        runs_out_of_memory(&client, &statement(200_000)).await?;
+        let smaller = format!("BEGIN; {}; ROLLBACK", statement(10_000));
+        client.batch_execute(&smaller).await.context(smaller)?;
+    }
+    let left = lines(&client, "SELECT (SELECT count(*) FROM t) || ' ' || count(*) || ' ' || max(b) FROM narrow").await?;
+    ensure!(left == ["0 100000 x"], "{left:?}");
+    quire.stop().await
+}
+
+/// Temporary tables may take 30 MiB here: one table of 20 MB fits, and a second one only when the memory of the first is free.
+#[tokio::test]
+async fn temporary_tables_give_their_memory_back() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let other = quire.connect().await?;
+    let count_rows = "CREATE FUNCTION count_rows() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(b) FROM scratch); END'";
+    other.batch_execute(count_rows).await?;
+    let create = format!("CREATE TEMP TABLE scratch AS {}", wide_rows(20_000));
+    let in_block = format!("BEGIN; {create}");
+    let after_savepoint = format!("BEGIN; SAVEPOINT s; {create}");
+    let until_commit = format!("BEGIN; CREATE TEMP TABLE scratch ON COMMIT DROP AS {}", wide_rows(20_000));
+    let ways = [
+        (&create, "DROP TABLE scratch"),
+        (&create, "SELECT count_rows(); DROP TABLE scratch"),
+        (&create, "TRUNCATE scratch"),
+        (&create, "DELETE FROM scratch"),
+        (&create, "DELETE FROM scratch WHERE a % 100 > 0"),
+        (&create, "UPDATE scratch SET b = 'short'"),
+        (&create, "DISCARD TEMP"),
+        (&in_block, "ROLLBACK"),
+        (&after_savepoint, "ROLLBACK TO s; SELECT 1"),
+        (&until_commit, "COMMIT"),
+    ];
+    for (fill, free) in ways {
+        let client = quire.connect().await?;
+        client.batch_execute(fill).await.with_context(|| format!("before {free}"))?;
+        runs_out_of_memory(&other, &create).await?;
+        client.batch_execute(free).await.context(free)?;
+        other.batch_execute(&create).await.context(free)?;
+        other.batch_execute("DROP TABLE scratch").await?;
+    }
+    let client = quire.connect().await?;
+    client.batch_execute(&create).await?;
+    drop(client);
+    let patience = Instant::now() + Duration::from_secs(60);
+    while let Err(error) = other.batch_execute(&create).await {
+        ensure!(Instant::now() < patience, "a session that has ended keeps its memory: {error:?}");
+    }
+    quire.stop().await
+}
+
+#[tokio::test]
+async fn full_temporary_tables_leave_room_for_small_statements() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let (client, other) = (quire.connect().await?, quire.connect().await?);
+    client.batch_execute("CREATE TEMP TABLE scratch (a int, b text)").await?;
+    let fill = format!("INSERT INTO scratch {}", wide_rows(500));
+    let mut rows = 0;
+    while client.batch_execute(&fill).await.is_ok() {
+        rows += 500;
+        ensure!(rows < 64_000, "the table is larger than the limit");
+    }
+    runs_out_of_memory(&client, &fill).await?;
+    ensure!(rows > 15_000, "only {rows} rows fit");
+    runs_out_of_memory(&client, "ALTER TABLE scratch ADD COLUMN c text DEFAULT 'c', ADD COLUMN d text DEFAULT 'd', ADD COLUMN e text")
+        .await?;
+    let small = "CREATE TABLE t (a int PRIMARY KEY, b text); CREATE TEMP TABLE own (a int, b text)";
+    other.batch_execute(&format!("{small}; INSERT INTO own {}", wide_rows(100))).await?;
+    let upsert = "WITH i AS (INSERT INTO t SELECT * FROM own ON CONFLICT DO NOTHING RETURNING a) SELECT count(*) FROM i JOIN own USING (a)";
+    ensure!(lines(&other, upsert).await? == ["100"]);
+    ensure!(client.execute("DELETE FROM scratch WHERE a % 10 = 0", &[]).await? == rows / 10);
+    client.batch_execute("DROP TABLE scratch").await?;
+    quire.stop().await
+}
+
+/// The value fits, but not with the copies that a plan makes of a constant.
+#[tokio::test]
+async fn the_copies_of_a_long_constant_count() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let client = quire.connect().await?;
+    runs_out_of_memory(&client, "SELECT length(repeat('x', 40000000))").await?;
+    ensure!(lines(&client, "SELECT length(repeat('x', 10000000))").await? == ["10000000"]);
+    quire.stop().await
+}

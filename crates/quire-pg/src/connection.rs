@@ -241,6 +241,7 @@ impl Connection {
         self.wire.keep_alive(self.session.keepalive());
         if self.session.transaction_status() == TransactionStatus::Idle {
             self.extended.close_portals();
+            self.session.release_rows();
             self.send_notifications()?;
         }
         let status = match self.session.transaction_status() {

@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
-use quire_types::{SqlType, concatenated, has_views_within, with_few_buffers, with_own_items};
+use quire_types::{SqlType, bytes_of, concatenated, has_views_within, with_few_buffers, with_own_items};
 
 use super::call_name::call_name;
 use super::clock::home_of;
@@ -106,6 +106,10 @@ impl ScalarUDFImpl for Native {
 /// Constant arrays are written out for each row: of so many bytes at a time.
 const LISTS_BYTES_MAX: usize = 64 << 20;
 
+/// A constant result becomes a literal of the plan. DataFusion copies its bytes into the physical expression, again to evaluate that, and
+/// again to make an array of it.
+const CONSTANT_COPIES: usize = 3;
+
 /// Runs a function over its arguments as arrays: once when all are constant, unless it gives something else each time.
 pub(super) fn invoke(
     args: &ScalarFunctionArgs,
@@ -129,7 +133,11 @@ pub(super) fn invoke(
     };
     let at_once = rows_at_once(&args.args);
     if constant {
-        return Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&part(0, 1)?, 0)?));
+        let value = part(0, 1)?;
+        if !value.data_type().is_nested() {
+            room.fits(CONSTANT_COPIES * bytes_of(&value)).map_err(sql_error)?;
+        }
+        return Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&value, 0)?));
     }
     if rows <= at_once {
         return part(0, rows).map(ColumnarValue::Array);

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef, ViewDef};
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::ddl::altered_definition::{Alteration, assignable};
 use crate::dml::foreign_keys::key_text;
@@ -126,7 +127,11 @@ impl StatementContext {
             }
         }
         let (id, version) = (new.def.id, new.def.version);
+        let widens_temporary = new.def.schema == TEMP_SCHEMA && new.def.columns.iter().any(|column| new.old.column(column.id).is_none());
         transaction.redefine("ALTER TABLE", new.def, &new.origins)?;
+        if widens_temporary && let Some(write) = transaction.written_to(id) {
+            write.count_again(&self.engine.held_rows)?;
+        }
         if checked {
             transaction.write("ALTER TABLE", id, version)?.unwritten = true;
         }
@@ -248,6 +253,7 @@ impl StatementContext {
             lsn: transaction.view().lsn,
             client: self.engine.client.clone(),
             source: self.engine.source.clone(),
+            held_rows: self.engine.held_rows.clone(),
             reads: None,
         };
         let mut writer = TableWriter::new(Arc::new(target), fresh);

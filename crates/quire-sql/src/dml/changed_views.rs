@@ -121,7 +121,8 @@ impl StatementContext {
             }
             count += rows.num_rows() as u64;
             if let Some(returning) = &returning {
-                shown.push(returning.shown(&self.as_shown(Some(view), &rows).await?, &chosen(&batch, &stays)?)?);
+                let rows = returning.shown(&self.as_shown(Some(view), &rows).await?, &chosen(&batch, &stays)?)?;
+                self.engine.held_rows.push(&mut shown, rows)?;
             }
         }
         self.end_triggers(triggers, &[operation], transaction).await?;

@@ -90,7 +90,7 @@ impl CopyIn {
             return Ok(());
         }
         match &mut self.taken {
-            TakenRows::Held(held) => held.push(rows),
+            TakenRows::Held(held) => session.engine.held_rows.push(held, rows)?,
             TakenRows::Written(sink) => sink.push(session, rows).await?,
         }
         Ok(())

@@ -22,6 +22,7 @@ use crate::dml::policy_checks::Checked;
 use crate::dml::returning::{Replaced, Returning, Written};
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
 use crate::dml::triggers::{Triggers, has_triggers};
+use crate::dml::upserted_rows;
 use crate::names::columns::{inserted_relation, named_columns};
 use crate::names::resolver::Resolver;
 use crate::names::updatable_views::ChangedRelation;
@@ -157,7 +158,8 @@ impl StatementContext {
         self.work.plan = Some(plan);
         let mut rows = vec![];
         while let Some(batch) = stream.next().await {
-            rows.push(self.complete_in(&table, &targets, &batch.map_err(datafusion_error)?, transaction).await?);
+            let batch = self.complete_in(&table, &targets, &batch.map_err(datafusion_error)?, transaction).await?;
+            self.engine.held_rows.push(&mut rows, batch)?;
         }
         self.put(put, rows, transaction).await
     }
@@ -176,6 +178,7 @@ impl StatementContext {
                 return Err(SqlError::unsupported("ON CONFLICT through a view of a partitioned table"));
             }
             Some(OnInsert::OnConflict(on)) => {
+                let _working_memory = self.engine.held_rows.reserve(upserted_rows::working_bytes(&rows))?;
                 let written = if table.is_partitioned() {
                     self.insert_on_conflict_in_parts(&table, &alias, rows, on, transaction).await?
                 } else {
@@ -192,7 +195,8 @@ impl StatementContext {
         for rows in &written {
             self.check_options(view, rows).await?;
             if returning.is_some() {
-                seen.push(self.as_shown(view, rows).await?);
+                let rows = self.as_shown(view, rows).await?;
+                self.engine.held_rows.push(&mut seen, rows)?;
             }
         }
         let returning = returning.map(|items| (Returning { table: shown, alias, items, joined: vec![], replaced }, seen));
@@ -325,6 +329,7 @@ impl StatementContext {
             lsn: transaction.view().lsn,
             client: self.engine.client.clone(),
             source: self.engine.source.clone(),
+            held_rows: self.engine.held_rows.clone(),
             reads: self.cell.get().reads_of(table.id),
         };
         let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();

@@ -22,6 +22,7 @@ pub(crate) mod inserted_parts;
 pub(crate) mod key_effects;
 pub(crate) mod merge;
 pub(crate) mod modifying_ctes;
+pub(crate) mod new_segments;
 pub(crate) mod on_conflict;
 pub(crate) mod partition_rows;
 pub(crate) mod point_statements;

@@ -202,7 +202,7 @@ impl StatementContext {
         let (_, mut stream) = query::start(&self.context, &planned).await?;
         let mut found = vec![];
         while let Some(batch) = stream.next().await {
-            found.push(batch.map_err(datafusion_error)?);
+            self.engine.held_rows.push(&mut found, batch.map_err(datafusion_error)?)?;
         }
         Ok(found)
     }

@@ -18,6 +18,7 @@ use crate::base::result::{OutputColumn, WireType};
 use crate::dml::response::Response;
 use crate::dml::returning_from::Joined;
 use crate::dml::returning_system;
+use crate::execution::held_rows::HeldRows;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::column_names::{marked, parts};
@@ -100,13 +101,8 @@ impl StatementContext {
     /// What a RETURNING gives, as a table.
     pub(crate) async fn returned(&self, returning: Returning, rows: Vec<RecordBatch>) -> Result<MemTable, SqlError> {
         let planned = self.plan_returning(returning, rows).await?;
-        self.rows_of(&planned).await
-    }
-
-    /// What a query gives, as a table in memory.
-    pub(crate) async fn rows_of(&self, planned: &query::Query) -> Result<MemTable, SqlError> {
-        let (_, stream) = query::start(&self.context, planned).await?;
-        in_memory(planned, stream).await
+        let (_, stream) = query::start(&self.context, &planned).await?;
+        in_memory(&planned, stream, &self.engine.held_rows).await
     }
 
     async fn plan_returning(&self, returning: Returning, rows: Vec<RecordBatch>) -> Result<query::Query, SqlError> {
@@ -153,7 +149,11 @@ fn renamed(field: &Field, name: &str) -> Field {
 }
 
 /// The rows of a query that has started, as a relation.
-pub(super) async fn in_memory(planned: &query::Query, mut stream: SendableRecordBatchStream) -> Result<MemTable, SqlError> {
+pub(super) async fn in_memory(
+    planned: &query::Query,
+    mut stream: SendableRecordBatchStream,
+    held_rows: &Arc<HeldRows>,
+) -> Result<MemTable, SqlError> {
     let given = stream.schema();
     let mut seen = HashSet::new();
     let fields = given.fields().iter().zip(planned.columns.iter()).enumerate().map(|(i, (field, column))| {
@@ -171,7 +171,8 @@ pub(super) async fn in_memory(planned: &query::Query, mut stream: SendableRecord
             DataType::Null => new_null_array(field.data_type(), column.len()),
             _ => column.clone(),
         });
-        batches.push(RecordBatch::try_new(schema.clone(), columns.collect()).map_err(|e| SqlError::internal(e.to_string()))?);
+        let rows = RecordBatch::try_new(schema.clone(), columns.collect()).map_err(|e| SqlError::internal(e.to_string()))?;
+        held_rows.push(&mut batches, rows)?;
     }
     MemTable::try_new(schema, vec![batches]).map_err(datafusion_error)
 }

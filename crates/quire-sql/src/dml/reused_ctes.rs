@@ -64,7 +64,7 @@ impl StatementContext {
         query.with = with;
         let planned = query::plan(&self.context, Statement::Query(query)).await?;
         let (_, rows) = self.start(&planned, transaction).await?;
-        in_memory(&planned, rows).await.map(Some)
+        in_memory(&planned, rows, &self.engine.held_rows).await.map(Some)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Rows on their way into a table: checked, and either kept for the commit or made into segments at once.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray};
@@ -9,27 +10,31 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::StorageClient;
 use quire_kit::task;
-use quire_scan::OWN_SEGMENT_ROWS;
-use quire_types::{ConstraintDef, Lsn, RowId, RowIds, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use quire_types::{ConstraintDef, Lsn, RowId, SEGMENT_ROWS, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
 
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::{client_error, datafusion_error, scan_error};
+use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::key_effects::KeyEffects;
+use crate::dml::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, NewSegment, SEGMENT_BYTES_MAX, take_rows, upload};
 use crate::dml::partition_rows::{Place, parted};
+use crate::execution::held_rows::HeldRows;
 use crate::planner::domain_checks::DomainChecks;
 use crate::table::page_reader::PageColumns;
 use crate::table::read_set::ReadsOf;
-use crate::table::unique_key::UniqueKey;
+use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::pending_write::PendingWrite;
 use crate::{SqlError, values};
 
-/// Rows of one statement that travel in the log rather than as a segment: a segment is worth an upload from about here.
-const LOG_ROWS_MAX: usize = 16_384;
-/// Their bytes, likewise; well below what one log entry may have.
-const LOG_BYTES_MAX: usize = 4 << 20;
-/// Rows waiting to become a segment may take this much memory, whatever their number.
-const SEGMENT_BYTES_MAX: usize = 256 << 20;
+/// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
+/// Beyond this size they count against the memory limit, and a statement of more than [`PILED_STATEMENT_BYTES_MAX`] uploads its own rows.
+const PILED_BYTES_MAX: usize = 64 << 20;
+const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
+/// The size of a batch that stays in memory. A DELETE or an UPDATE of one row copies its batch, and a check of keys visits each batch.
+const BATCH_ROWS_MAX: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 16 << 20;
+/// What the hash set that finds duplicates takes for a key, beside the key's own bytes.
+const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// A CHECK constraint, ready to evaluate over the table's schema.
 pub(crate) struct Check {
@@ -57,6 +62,7 @@ pub(crate) struct WriteTarget {
     pub(crate) lsn: Lsn,
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
+    pub(crate) held_rows: Arc<HeldRows>,
     /// Where to say what was read, when it is certified.
     pub(crate) reads: Option<ReadsOf>,
 }
@@ -68,7 +74,7 @@ pub(crate) struct TableWriter {
     schema: SchemaRef,
     /// What the transaction has written before this statement, and now writes.
     write: PendingWrite,
-    waiting: Vec<RecordBatch>,
+    waiting: VecDeque<RecordBatch>,
     waiting_rows: usize,
     waiting_bytes: usize,
     in_flight: Option<task::JoinHandle<Result<NewSegment, SqlError>>>,
@@ -101,12 +107,6 @@ pub(crate) struct Finished {
     pub(crate) astray: Vec<RecordBatch>,
 }
 
-/// A segment in the object store, and its rows' keys in segment order (one batch a constraint).
-struct NewSegment {
-    meta: SegmentMeta,
-    keys: Vec<RecordBatch>,
-}
-
 impl TableWriter {
     pub(crate) fn new(target: Arc<WriteTarget>, write: PendingWrite) -> TableWriter {
         TableWriter {
@@ -120,7 +120,7 @@ impl TableWriter {
             deferred: None,
             target,
             write,
-            waiting: vec![],
+            waiting: VecDeque::new(),
             waiting_rows: 0,
             waiting_bytes: 0,
             in_flight: None,
@@ -175,12 +175,16 @@ impl TableWriter {
         check_places(&self.target, &rows)?;
         let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
         let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
+        let rows = if self.is_temporary() { self.target.held_rows.count(rows)? } else { rows };
         self.effects.added(&rows)?;
         self.rows += rows.num_rows() as u64;
         self.waiting_rows += rows.num_rows();
         self.waiting_bytes += rows.get_array_memory_size();
-        self.waiting.push(rows);
-        while (self.waiting_rows >= SEGMENT_ROWS || self.waiting_bytes >= SEGMENT_BYTES_MAX) && !self.is_temporary() {
+        self.waiting.push_back(rows);
+        if self.is_temporary() {
+            return self.target.held_rows.check_temporary(self.write.batch_bytes + self.waiting_bytes);
+        }
+        while self.waiting_rows >= SEGMENT_ROWS || self.waiting_bytes >= SEGMENT_BYTES_MAX {
             self.write_segment().await?;
         }
         Ok(())
@@ -226,32 +230,28 @@ impl TableWriter {
 
     /// Checks and keeps what is left.
     pub(crate) async fn finish(mut self) -> Result<Finished, SqlError> {
-        let bytes = |rows: &[RecordBatch]| rows.iter().map(bytes_of_rows).sum::<usize>();
-        let small = self.is_temporary()
-            || self.waiting_rows + self.write.batch_rows() <= LOG_ROWS_MAX
-                && bytes(&self.waiting) + bytes(&self.write.batches) <= LOG_BYTES_MAX;
+        let has_piled_up = self.write.batch_bytes > PILED_BYTES_MAX;
+        let bytes_max = if has_piled_up { PILED_STATEMENT_BYTES_MAX } else { LOG_BYTES_MAX };
+        let small =
+            self.is_temporary() || self.waiting_rows <= LOG_ROWS_MAX && self.waiting.iter().map(bytes_of_rows).sum::<usize>() <= bytes_max;
+        let held_rows = (self.is_temporary() || has_piled_up).then(|| self.target.held_rows.clone());
         while self.waiting_rows > 0 && !small {
             self.write_segment().await?;
         }
         self.settle().await?;
-        self.write.delete(&self.gone)?;
+        self.write.delete(&self.gone, held_rows.as_ref())?;
         for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
             self.check_key(i, &keys, sorted, segments).await?;
             self.claim(i, &keys)?;
         }
         if self.waiting_rows > 0 {
-            let rows = concat_batches(&self.schema, &self.waiting).map_err(|e| SqlError::internal(e.to_string()))?;
-            self.waiting.clear();
-            for i in (0..self.keys.len()).filter(|&i| !self.unchanged[i]).collect::<Vec<_>>() {
-                let keys = self.keys[i].columns(&rows)?;
-                if let Some(unchecked) = &mut self.unchecked[i] {
-                    unchecked.push(keys);
-                    continue;
-                }
-                self.check_key(i, &keys, false, self.write.segments.len()).await?;
-                self.claim(i, &keys)?;
-            }
-            self.write.push(rows)?;
+            self.check_waiting_keys().await?;
+        }
+        while !self.waiting.is_empty() {
+            let batches = take_rows(&mut self.waiting, BATCH_ROWS_MAX, BATCH_BYTES_MAX);
+            let rows = concat_batches(&self.schema, &batches).map_err(arrow_error)?;
+            drop(batches);
+            self.write.push(rows, held_rows.as_ref())?;
         }
         let waiting = std::mem::take(&mut self.unchecked).into_iter().zip(self.keys.iter());
         let waiting = waiting.filter_map(|(keys, key)| Some((key.name.clone(), keys.filter(|keys| !keys.is_empty())?)));
@@ -264,49 +264,32 @@ impl TableWriter {
         })
     }
 
+    /// Checks and claims the unique keys of the rows that stay in memory.
+    async fn check_waiting_keys(&mut self) -> Result<(), SqlError> {
+        for i in (0..self.keys.len()).filter(|&i| !self.unchanged[i]).collect::<Vec<_>>() {
+            let parts = self.waiting.iter().map(|rows| self.keys[i].columns(rows)).collect::<Result<Vec<_>, _>>()?;
+            let Some(schema) = parts.first().map(RecordBatch::schema) else { continue };
+            let key_bytes: usize = parts.iter().map(bytes_of_rows).sum();
+            let _hash_set = self.target.held_rows.reserve(2 * key_bytes + KEY_OVERHEAD_BYTES * self.waiting_rows)?;
+            let keys = concat_batches(&schema, &parts).map_err(arrow_error)?;
+            if let Some(unchecked) = &mut self.unchecked[i] {
+                unchecked.push(keys);
+                continue;
+            }
+            self.check_key(i, &keys, false, self.write.segments.len()).await?;
+            self.claim(i, &keys)?;
+        }
+        Ok(())
+    }
+
     /// Sends the first waiting rows on their way to the object store, after the segment before them has arrived.
     async fn write_segment(&mut self) -> Result<(), SqlError> {
         self.settle().await?;
-        let mut taken = Vec::new();
-        let (mut rows, mut bytes) = (0, 0);
-        while let Some(batch) = self.waiting.first() {
-            if rows > 0 && bytes >= SEGMENT_BYTES_MAX || rows == SEGMENT_ROWS {
-                break;
-            }
-            let room = SEGMENT_ROWS - rows;
-            let part = if batch.num_rows() <= room {
-                self.waiting.remove(0)
-            } else {
-                let part = batch.slice(0, room);
-                self.waiting[0] = batch.slice(room, batch.num_rows() - room);
-                part
-            };
-            rows += part.num_rows();
-            bytes += part.get_array_memory_size();
-            taken.push(part);
-        }
-        self.waiting_rows -= rows;
+        let taken = take_rows(&mut self.waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
+        self.waiting_rows -= taken.iter().map(RecordBatch::num_rows).sum::<usize>();
         self.waiting_bytes = self.waiting.iter().map(RecordBatch::get_array_memory_size).sum();
-        let (target, keys, schema) = (self.target.clone(), self.keys.clone(), self.schema.clone());
-        self.in_flight = Some(task::spawn("segment write", async move {
-            let id = SegmentId(quire_kit::random::u64());
-            let table = target.table.clone();
-            let (encoded, keys) = task::blocking(move || -> Result<_, SqlError> {
-                let encode_error = |e: &dyn std::fmt::Display| SqlError::internal(format!("cannot encode a segment: {e}"));
-                let rows = concat_batches(&schema, &taken).map_err(|e| encode_error(&e))?;
-                drop(taken);
-                let (rows, _) = quire_segment::sort_by_clustering(&table, rows).map_err(|e| encode_error(&e))?;
-                let options = quire_segment::EncodeOptions { row_ids: false };
-                let encoded = quire_segment::encode(&table, &rows, id, options).map_err(|e| encode_error(&e))?;
-                let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
-                Ok((encoded, keys))
-            })
-            .await?;
-            let term = target.client.upload(target.table.id, id, encoded.bytes).await.map_err(client_error)?;
-            let mut meta = encoded.meta;
-            meta.term = term;
-            Ok(NewSegment { meta, keys })
-        }));
+        let (target, keys) = (self.target.clone(), self.keys.clone());
+        self.in_flight = Some(task::spawn("segment write", async move { upload(target.table.clone(), taken, keys, &target.client).await }));
         // Rows that are there already may be taken for a second without a wait; what was just spawned would begin after that, since no other
         // worker takes what this one spawned last. With the two side by side, loads take three quarters of the time.
         tokio::task::yield_now().await;
@@ -342,14 +325,7 @@ impl TableWriter {
                 }
             }
         }
-        let first = RowId(OWN_SEGMENT_ROWS + self.write.segment_rows());
-        let last = RowId(first.0 + segment.meta.rows.saturating_sub(1));
-        self.write.segments.push(Arc::new(SegmentMeta {
-            row_ids: RowIds::Base(first),
-            row_id_min: first,
-            row_id_max: last,
-            ..segment.meta
-        }));
+        self.write.add_segment(segment.meta);
         Ok(())
     }
 

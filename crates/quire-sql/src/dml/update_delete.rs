@@ -315,7 +315,8 @@ impl StatementContext {
                 self.check_options(view.as_deref(), &rows).await?;
             }
             if let Some(returning) = &returning {
-                shown.push(returning.shown(&self.as_shown(view.as_deref(), &rows).await?, &batch)?);
+                let rows = returning.shown(&self.as_shown(view.as_deref(), &rows).await?, &batch)?;
+                self.engine.held_rows.push(&mut shown, rows)?;
             }
         }
         self.finish_write(table, writer, what, transaction).await?;

@@ -8,6 +8,20 @@ use quire_types::TableDef;
 use crate::SqlError;
 use crate::table::unique_key::arrow_error;
 
+/// What ON CONFLICT keeps for each new row: its numbers, and its entries in the hash tables that find equal keys.
+const ROW_OVERHEAD_BYTES: usize = 128;
+/// The size of a text's view. A copy of a text shares its bytes.
+const VIEW_BYTES: usize = 16;
+
+/// An estimate of the memory that ON CONFLICT needs beside its new rows and the rows that they meet. It copies the new rows twice.
+pub(super) fn working_bytes(batches: &[RecordBatch]) -> usize {
+    let of_batch = |rows: &RecordBatch| {
+        let width: usize = rows.columns().iter().map(|column| column.data_type().primitive_width().unwrap_or(VIEW_BYTES)).sum();
+        rows.num_rows() * (ROW_OVERHEAD_BYTES + 2 * width)
+    };
+    batches.iter().map(of_batch).sum()
+}
+
 /// Rows as they were written, in any order.
 #[derive(Default)]
 pub(crate) struct Upserted {

@@ -5,5 +5,6 @@ pub(crate) mod cancellable_rules;
 pub(crate) mod framed;
 pub(crate) mod fresh_operators;
 pub(crate) mod guarded_operators;
+pub(crate) mod held_rows;
 mod searching_join;
 pub(crate) mod task_context;

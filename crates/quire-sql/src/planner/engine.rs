@@ -13,6 +13,7 @@ use quire_functions::functions::Functions;
 use quire_types::{Catalog, DatabaseDef};
 
 use crate::SqlError;
+use crate::execution::held_rows::HeldRows;
 use crate::planner::function_service::RunFunctions;
 use crate::planner::plan_cache::Plans;
 use crate::planner::statement_context::StatementContext;
@@ -42,6 +43,7 @@ pub struct Engine {
     /// In how many partitions queries run, unless a session sets it.
     pub(crate) target_partitions: usize,
     pub(crate) runtime: Arc<RuntimeEnv>,
+    pub(crate) held_rows: Arc<HeldRows>,
     /// What every session's state begins as: configuration, functions, rules.
     pub(crate) template: SessionState,
     pub(crate) functions: Functions,

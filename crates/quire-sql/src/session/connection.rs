@@ -334,6 +334,16 @@ impl Session {
         }
     }
 
+    /// Lets go of the rows that the last statement saw, which may have been deleted or rolled back since and count against the memory limit.
+    /// Call it when no result is being sent.
+    pub fn release_rows(&mut self) {
+        self.statement.work.plan = None;
+        // A cursor's query may still call functions, which read through the scope.
+        if self.statement.cursors.lock().is_empty() {
+            self.statement.cell.forget_own_rows();
+        }
+    }
+
     /// The client is gone: rolls back.
     pub fn close(&mut self) {
         self.block = Block::None;

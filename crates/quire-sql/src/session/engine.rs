@@ -31,6 +31,7 @@ use crate::base::errors::{client_error, datafusion_error};
 use crate::base::options::{EngineOptions, Login, SessionOptions};
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
 use crate::execution::guarded_operators::Attend;
+use crate::execution::held_rows::HeldRows;
 use crate::names::typed_arguments::typed_argument;
 use crate::planner::catalog_provider::{Database, Databases};
 use crate::planner::composites::Attributes;
@@ -98,6 +99,7 @@ impl Engine {
                 databases: DatabaseViews::default(),
                 listeners: Arc::default(),
                 target_partitions,
+                held_rows: HeldRows::new(&runtime.memory_pool),
                 runtime,
                 template,
                 functions,

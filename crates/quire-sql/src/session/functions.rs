@@ -217,6 +217,7 @@ impl Session {
 
     /// The transaction with what the function did in it.
     fn leave_call<T>(&mut self, isolation: Isolation, ran: Result<T, SqlError>) -> Result<(T, Transaction), SqlError> {
+        self.release_rows();
         match std::mem::replace(&mut self.block, Block::None) {
             Block::Open(mut transaction) => {
                 transaction.isolation = isolation;

@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::Isolation;
 
 use crate::SqlError;
+use crate::dml::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transaction_block::{Block, Savepoint};
@@ -37,6 +38,7 @@ impl Session {
             transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
         }
         transaction.queried = true;
+        self.write_out(Before::Savepoint, &mut transaction).await?;
         self.block = Block::Open(Box::new(transaction.clone()));
         let cursors = self.statement.cursors.lock().iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
         let settings = self.statement.settings.lock().clone();

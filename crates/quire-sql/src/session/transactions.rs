@@ -9,6 +9,7 @@ use quire_types::{Isolation, TEMPLATE_DATABASE};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_retryable, outcome_error};
+use crate::dml::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
@@ -35,6 +36,7 @@ impl Session {
         self.begin_shared().await?;
         if let Block::Open(_) = &self.block {
             let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { unreachable!("just matched") };
+            self.write_out(Before::Statement, &mut transaction).await?;
             if transaction.isolation == Isolation::ReadCommitted || !transaction.queried {
                 let turns = self.turns(self.to_change(&job).as_ref(), |row| transaction.has_turn(row)).await?;
                 turns.into_iter().for_each(|turn| transaction.keep_turn(turn));
@@ -108,6 +110,17 @@ impl Session {
                 result => return result,
             }
         }
+    }
+
+    /// Makes segments of the rows of many small statements, unless something holds ids of those rows: the statement that has called
+    /// this session's function, or a cursor for WHERE CURRENT OF.
+    pub(super) async fn write_out(&self, before: Before, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let has_locking_cursor = || self.statement.cursors.lock().values().any(|cursor| cursor.locks_rows);
+        let holds_ids = || !matches!(before, Before::Commit) && (self.statement.depth > 0 || has_locking_cursor());
+        if transaction.has_rows_to_write_out(before) && !holds_ids() {
+            Box::pin(transaction.write_out(before, &self.statement.engine.client)).await?;
+        }
+        Ok(())
     }
 
     /// What a job changes, as far as it tells before it runs.
@@ -185,6 +198,7 @@ impl Session {
     }
 
     async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
+        self.write_out(Before::Commit, &mut transaction).await?;
         let temp = transaction.temp();
         if self.advisory_locks.are_held() {
             // What they guarded while the statement ran, they must still guard.

@@ -8,17 +8,20 @@ use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{KeyAssert, RowId, SegmentMeta, TableId, TableWrite, compact};
+use quire_types::{KeyAssert, RowId, RowIds, SegmentMeta, TableId, TableWrite, bytes_of_rows, compact};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::table::unique_key::UniqueKey;
+use crate::execution::held_rows::HeldRows;
+use crate::table::unique_key::{UniqueKey, arrow_error};
 
 /// Keys that a commit names one by one; more, and it claims the whole table (`all_keys`). 64 Ki hashes are 1 MiB of log.
 pub(crate) const KEYS_MAX: usize = 65_536;
 
 /// Rows of the transaction's own that are put together as they come: a segment's worth stays apart.
 const JOINED_ROWS_MAX: usize = 16_384;
+/// The bytes of a joined batch: joining copies the rows, and a long constant once for each of them.
+const JOINED_BYTES_MAX: usize = 4 << 20;
 
 /// What the transaction does to one table.
 #[derive(Clone, Default)]
@@ -26,6 +29,8 @@ pub(crate) struct PendingWrite {
     pub(crate) version: u64,
     pub(crate) truncate: bool,
     pub(crate) batches: Vec<RecordBatch>,
+    /// The bytes of the rows in `batches`, as they were written.
+    pub(crate) batch_bytes: usize,
     /// See [`OwnRows`].
     pub(crate) used_up: u64,
     /// Uploaded segments; row ids from [`OWN_SEGMENT_ROWS`] on.
@@ -92,8 +97,22 @@ impl PendingWrite {
         self.segments.iter().map(|s| s.rows).sum()
     }
 
-    /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave.
-    pub(crate) fn delete(&mut self, rows: &RoaringTreemap) -> Result<(), SqlError> {
+    /// Adds an uploaded segment, whose rows get the next ids.
+    pub(crate) fn add_segment(&mut self, meta: SegmentMeta) {
+        let first = RowId(OWN_SEGMENT_ROWS + self.segment_rows());
+        let last = RowId(first.0 + meta.rows.saturating_sub(1));
+        self.segments.push(Arc::new(SegmentMeta { row_ids: RowIds::Base(first), row_id_min: first, row_id_max: last, ..meta }));
+    }
+
+    /// Takes away the rows that are in no segment. Their ids are not used again.
+    pub(crate) fn take_batches(&mut self) -> Vec<RecordBatch> {
+        self.used_up += self.batch_rows() as u64;
+        self.batch_bytes = 0;
+        std::mem::take(&mut self.batches)
+    }
+
+    /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave. `held_rows` counts the batches that are copied.
+    pub(crate) fn delete(&mut self, rows: &RoaringTreemap, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
         let mut stored = rows.clone();
         stored.remove_range(OWN_BATCH_ROWS..);
         let own = rows.iter().rev().take_while(|id| *id >= OWN_BATCH_ROWS);
@@ -104,34 +123,48 @@ impl PendingWrite {
             return Ok(());
         }
         let gone: RoaringTreemap = own.into_iter().rev().collect();
-        let mut first = 0;
-        let mut kept = vec![];
+        let (mut first, mut gone_before) = (0, 0);
         for batch in std::mem::take(&mut self.batches) {
-            let end = first + batch.num_rows() as u64;
-            let live: BooleanArray = (first..end).map(|position| Some(!gone.contains(position))).collect();
-            first = end;
-            let batch = filter_record_batch(&batch, &live).map_err(|e| SqlError::internal(e.to_string()))?;
-            if batch.num_rows() > 0 {
-                kept.push(batch);
+            let positions = first..first + batch.num_rows() as u64;
+            first = positions.end;
+            let gone_here = positions.end.checked_sub(1).map_or(0, |last| gone.rank(last)) - gone_before;
+            gone_before += gone_here;
+            if gone_here == 0 {
+                self.batches.push(batch);
+                continue;
+            }
+            let live: BooleanArray = positions.map(|position| Some(!gone.contains(position))).collect();
+            let left = filter_record_batch(&batch, &live).map_err(arrow_error)?;
+            self.batch_bytes = self.batch_bytes.saturating_sub(bytes_of_rows(&batch) - bytes_of_rows(&left));
+            if left.num_rows() > 0 {
+                self.batches.push(counted(left, held_rows)?);
             }
         }
-        self.batches = kept;
         self.used_up += first;
         Ok(())
     }
 
     /// Takes rows, in the table's schema. Small batches become one, so that a transaction of many small statements has few.
-    pub(crate) fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
+    /// `held_rows` counts the new batch.
+    pub(crate) fn push(&mut self, rows: RecordBatch, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
+        self.batch_bytes += bytes_of_rows(&rows);
         let mut last = rows;
         while let Some(before) = self.batches.pop_if(|before| {
-            let rows = before.num_rows() + last.num_rows();
-            before.num_rows() <= 2 * last.num_rows() && rows <= JOINED_ROWS_MAX && before.schema() == last.schema()
+            let are_few = before.num_rows() <= 2 * last.num_rows() && before.num_rows() + last.num_rows() <= JOINED_ROWS_MAX;
+            are_few && before.schema() == last.schema() && bytes_of_rows(before) + bytes_of_rows(&last) <= JOINED_BYTES_MAX
         }) {
             let joined = arrow::compute::concat_batches(&last.schema(), [&before, &last]).and_then(|batch| compact(&batch));
-            last = joined.map_err(|e| SqlError::internal(e.to_string()))?;
+            last = joined.map_err(arrow_error)?;
         }
-        self.batches.push(last);
+        self.batches.push(counted(last, held_rows)?);
         Ok(())
+    }
+
+    /// Counts the batches of a temporary table that has got new columns. 53200 when they no longer fit.
+    pub(crate) fn count_again(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
+        self.batches = std::mem::take(&mut self.batches).into_iter().map(|rows| held_rows.count(rows)).collect::<Result<_, _>>()?;
+        self.batch_bytes = self.batches.iter().map(bytes_of_rows).sum();
+        held_rows.check_temporary(self.batch_bytes)
     }
 
     /// Rows that would travel in the log.
@@ -171,6 +204,13 @@ impl PendingWrite {
             all_key_reads: self.all_key_reads,
             unwritten: self.unwritten,
         })
+    }
+}
+
+fn counted(rows: RecordBatch, held_rows: Option<&Arc<HeldRows>>) -> Result<RecordBatch, SqlError> {
+    match held_rows {
+        Some(held_rows) => held_rows.count(rows),
+        None => Ok(rows),
     }
 }
 

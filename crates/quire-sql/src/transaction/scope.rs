@@ -201,6 +201,14 @@ impl ScopeCell {
         *self.scope.write() = scope;
     }
 
+    /// Drops the scope's references to the transaction's own rows and to those of temporary tables.
+    pub(crate) fn forget_own_rows(&self) {
+        let mut scope = self.scope.write();
+        if !scope.own.is_empty() {
+            scope.own = Arc::default();
+        }
+    }
+
     /// The planner finds functions by their ids.
     fn tell_functions(&self, functions: &Arc<UserFunctions>) {
         let mut told = self.functions.lock();

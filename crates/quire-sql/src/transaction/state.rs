@@ -404,6 +404,17 @@ impl Transaction {
         Ok(self.writes.entry(table).or_insert_with(|| PendingWrite { version, ..PendingWrite::default() }))
     }
 
+    /// The pending write of a table, if there is one.
+    pub(crate) fn written_to(&mut self, table: TableId) -> Option<&mut PendingWrite> {
+        self.writes.get_mut(&table)
+    }
+
+    /// The permanent tables of which more rows, or more bytes, wait in memory.
+    pub(crate) fn tables_above(&self, (rows_max, bytes_max): (usize, usize)) -> impl Iterator<Item = &Arc<TableDef>> {
+        let above = self.writes.iter().filter(move |(_, write)| write.batch_bytes > bytes_max || write.batch_rows() > rows_max);
+        above.filter_map(|(id, _)| self.catalog.tables.get(id)).filter(|table| table.schema != TEMP_SCHEMA)
+    }
+
     /// What a statement would see if the table were defined so.
     pub(crate) fn scope_with(&self, def: &TableDef) -> Result<Scope, SqlError> {
         let mut scope = self.scope();

@@ -71,8 +71,8 @@ impl TempObjects {
     pub(crate) fn committed(mut self) -> TempObjects {
         for write in self.rows.values_mut() {
             // Nobody else writes here.
-            let batches = std::mem::take(&mut write.batches);
-            *write = PendingWrite { version: write.version, batches, used_up: write.used_up, ..PendingWrite::default() };
+            let PendingWrite { version, batches, batch_bytes, used_up, .. } = std::mem::take(write);
+            *write = PendingWrite { version, batches, batch_bytes, used_up, ..PendingWrite::default() };
         }
         for (id, on_commit) in std::mem::take(&mut self.on_commit) {
             match on_commit {

@@ -1,0 +1,114 @@
+//! Makes segments of a transaction's new rows: of those of one large statement, and of those that many small statements have left.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use quire_client::StorageClient;
+use quire_kit::task;
+use quire_types::{SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef};
+
+use crate::SqlError;
+use crate::base::errors::client_error;
+use crate::table::unique_key::UniqueKey;
+use crate::transaction::state::Transaction;
+
+/// Rows of one table that travel in the log rather than as a segment: a segment is worth an upload from about here.
+pub(super) const LOG_ROWS_MAX: usize = 16_384;
+/// The bytes of such rows; well below what one log entry may have.
+pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
+/// Rows waiting to become a segment may take this much memory, whatever their number.
+pub(super) const SEGMENT_BYTES_MAX: usize = 256 << 20;
+
+/// A segment in the object store, and its rows' keys in segment order (one batch a constraint).
+pub(super) struct NewSegment {
+    pub(super) meta: SegmentMeta,
+    pub(super) keys: Vec<RecordBatch>,
+}
+
+/// What a transaction is about to do when its rows are written out.
+#[derive(Clone, Copy)]
+pub(crate) enum Before {
+    Statement,
+    Savepoint,
+    Commit,
+}
+
+impl Before {
+    /// The rows and the bytes of a table that may stay in memory.
+    ///
+    /// ROLLBACK TO undoes an upload that came after the savepoint. A statement waits for twice as many rows as a savepoint, so that
+    /// the same rows are not uploaded again for each small statement that is rolled back.
+    fn limits(self) -> (usize, usize) {
+        match self {
+            Before::Statement => (2 * LOG_ROWS_MAX, 2 * LOG_BYTES_MAX),
+            Before::Savepoint | Before::Commit => (LOG_ROWS_MAX, LOG_BYTES_MAX),
+        }
+    }
+}
+
+impl Transaction {
+    /// Whether [`Transaction::write_out`] has anything to do.
+    pub(crate) fn has_rows_to_write_out(&self, before: Before) -> bool {
+        self.tables_above(before.limits()).next().is_some()
+    }
+
+    /// Makes segments of the rows that small statements have left, in the tables that have too many for the log.
+    ///
+    /// The rows get new ids, so no statement of the transaction may be under way. Their keys were checked and claimed when they came.
+    pub(crate) async fn write_out(&mut self, before: Before, client: &StorageClient) -> Result<(), SqlError> {
+        let tables: Vec<Arc<TableDef>> = self.tables_above(before.limits()).cloned().collect();
+        for table in tables {
+            let write = self.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
+            let mut waiting = VecDeque::from(write.take_batches());
+            while !waiting.is_empty() {
+                let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
+                write.add_segment(upload(table.clone(), rows, Arc::default(), client).await?.meta);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Takes batches from the front until they have `rows_max` rows, or at least `bytes_max` bytes.
+pub(super) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, bytes_max: usize) -> Vec<RecordBatch> {
+    let (mut taken, mut rows, mut bytes) = (vec![], 0, 0);
+    while rows < rows_max
+        && bytes < bytes_max
+        && let Some(mut batch) = waiting.pop_front()
+    {
+        let room = rows_max - rows;
+        if batch.num_rows() > room {
+            waiting.push_front(batch.slice(room, batch.num_rows() - room));
+            batch = batch.slice(0, room);
+        }
+        rows += batch.num_rows();
+        bytes += batch.get_array_memory_size();
+        taken.push(batch);
+    }
+    taken
+}
+
+/// Sorts and encodes rows as one segment, and puts it into the object store.
+pub(super) async fn upload(
+    table: Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    keys: Arc<Vec<UniqueKey>>,
+    client: &StorageClient,
+) -> Result<NewSegment, SqlError> {
+    let (table_id, id) = (table.id, SegmentId(quire_kit::random::u64()));
+    let (encoded, keys) = task::blocking(move || -> Result<_, SqlError> {
+        let encode_error = |e: &dyn std::fmt::Display| SqlError::internal(format!("cannot encode a segment: {e}"));
+        let rows = concat_batches(&table.arrow_schema(), &batches).map_err(|e| encode_error(&e))?;
+        drop(batches);
+        let (rows, _) = quire_segment::sort_by_clustering(&table, rows).map_err(|e| encode_error(&e))?;
+        let options = quire_segment::EncodeOptions { row_ids: false };
+        let encoded = quire_segment::encode(&table, &rows, id, options).map_err(|e| encode_error(&e))?;
+        let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
+        Ok((encoded, keys))
+    })
+    .await?;
+    let term = client.upload(table_id, id, encoded.bytes).await.map_err(client_error)?;
+    Ok(NewSegment { meta: SegmentMeta { term, ..encoded.meta }, keys })
+}

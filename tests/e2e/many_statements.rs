@@ -1,0 +1,103 @@
+//! A transaction of many small statements uploads its rows together, not a segment for each statement.
+
+use anyhow::{Context, Result, ensure};
+use quire_tests::{Quire, lines};
+use tokio_postgres::Client;
+
+use super::compaction::objects;
+
+/// As many rows as a commit carries in the log: one more, and the table's rows become a segment.
+const FILL: &str = "INSERT INTO t SELECT g, 0 FROM generate_series(16384, 1, -1) g";
+const STATEMENTS: i32 = 40;
+
+async fn start() -> Result<(Quire, Client)> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL)").await?;
+    Ok((quire, client))
+}
+
+fn segments(quire: &Quire) -> Result<usize> {
+    Ok(objects(&quire.data_dir().join("objects"))?.len())
+}
+
+/// The number of rows, and the sum of `n`.
+async fn totals(client: &Client) -> Result<String> {
+    Ok(lines(client, "SELECT count(*) || ' ' || sum(n) FROM t").await?.concat())
+}
+
+/// Runs a step many times after [`FILL`], in one transaction, and checks the totals that it commits. `{i}` counts from 1.
+async fn check(step: &str, expected: &str) -> Result<()> {
+    let (mut quire, client) = start().await?;
+    client.batch_execute(&format!("BEGIN; {FILL}")).await?;
+    for i in 1..=STATEMENTS {
+        client.batch_execute(&step.replace("{i}", &i.to_string())).await?;
+    }
+    ensure!(totals(&client).await? == expected, "before the commit: {}", totals(&client).await?);
+    client.batch_execute("COMMIT").await?;
+    ensure!(segments(&quire)? == 1, "{} segments", segments(&quire)?);
+    ensure!(totals(&client).await? == expected, "after the commit: {}", totals(&client).await?);
+    quire.stop().await
+}
+
+#[tokio::test]
+async fn inserts() -> Result<()> {
+    check("INSERT INTO t VALUES (20000 + {i}, 1)", "16424 40").await
+}
+
+#[tokio::test]
+async fn inserts_of_which_savepoints_take_some_back() -> Result<()> {
+    let step = "SAVEPOINT s; INSERT INTO t VALUES (-{i}, 100); INSERT INTO t VALUES (30000 + {i}, 100); ROLLBACK TO s;
+        INSERT INTO t VALUES (20000 + {i}, 1); RELEASE s";
+    check(step, "16424 40").await
+}
+
+#[tokio::test]
+async fn updates_and_deletes_of_the_rows_that_it_wrote() -> Result<()> {
+    let step =
+        "SAVEPOINT s; INSERT INTO t VALUES (20000 + {i}, 1), (30000 + {i}, 1); UPDATE t SET n = n + 1 WHERE id IN ({i}, 20000 + {i});
+        DELETE FROM t WHERE id = 1000 + {i}";
+    check(step, "16424 160").await
+}
+
+#[tokio::test]
+async fn inserts_of_a_function() -> Result<()> {
+    let (mut quire, client) = start().await?;
+    let add =
+        "CREATE FUNCTION add(id int) RETURNS void LANGUAGE plpgsql AS 'BEGIN INSERT INTO t VALUES (id, 1); EXCEPTION WHEN others THEN END'";
+    client.batch_execute(add).await?;
+    client.batch_execute(&format!("{FILL}; SELECT add(16380 + i) FROM generate_series(1, {STATEMENTS}) i")).await?;
+    ensure!(segments(&quire)? == 1, "{} segments", segments(&quire)?);
+    ensure!(totals(&client).await? == "16420 36");
+    quire.stop().await
+}
+
+/// 100,000 rows come 2,500 at a time, and are written out before a statement whenever more than 32,768 of them wait.
+#[tokio::test]
+async fn keys_stay_unique_among_rows_that_were_written_out() -> Result<()> {
+    let (mut quire, client) = start().await?;
+    client.batch_execute("BEGIN").await?;
+    for i in 0..STATEMENTS {
+        client.batch_execute(&format!("INSERT INTO t SELECT g * {STATEMENTS} + {i}, 1 FROM generate_series(1, 2500) g")).await?;
+    }
+    ensure!(segments(&quire)? == 2, "{} segments", segments(&quire)?);
+    client.batch_execute("ALTER TABLE t ADD COLUMN note text DEFAULT 'new'; SAVEPOINT s").await?;
+    for id in [40, 79] {
+        let error = client.batch_execute(&format!("INSERT INTO t VALUES ({id}, 1)")).await.err().context("a key is there twice")?;
+        ensure!(error.code().is_some_and(|code| code.code() == "23505"), "{error:?}");
+        client.batch_execute("ROLLBACK TO s").await?;
+    }
+    client.batch_execute("COMMIT").await?;
+    ensure!(lines(&client, "SELECT count(DISTINCT id) FROM t WHERE note = 'new'").await? == ["100000"]);
+    quire.stop().await
+}
+
+/// Rows get new ids when they are written out, so that waits until the cursor is closed.
+#[tokio::test]
+async fn a_cursor_keeps_its_current_row() -> Result<()> {
+    let (mut quire, client) = start().await?;
+    client.batch_execute(&format!("BEGIN; {FILL}; DECLARE c CURSOR FOR SELECT id FROM t WHERE id = 7 FOR UPDATE; FETCH c")).await?;
+    client.batch_execute("INSERT INTO t VALUES (20000, 0); SAVEPOINT s; UPDATE t SET n = 1 WHERE CURRENT OF c; COMMIT").await?;
+    ensure!(lines(&client, "SELECT id FROM t WHERE n = 1").await? == ["7"]);
+    quire.stop().await
+}
