@@ -302,7 +302,9 @@ impl Chunk<'_> {
 pub(crate) fn in_type(array: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SegmentError> {
     match ty {
         SqlType::Interval => interval::from_bytes(array),
-        SqlType::Array(element) => lists::with_items(array, "item", |items| in_type(items, element.ty())),
+        SqlType::Array(element) => {
+            lists::with_items(array, &Field::new_list_field(element.ty().arrow(), true), |items| in_type(items, element.ty()))
+        }
         SqlType::Range(_) | SqlType::Multirange(_) => Ok(range_column(ty, cast(array, &DataType::LargeBinary)?.as_binary().clone())),
         ty if *array.data_type() == ty.arrow() => Ok(without_waste(array.clone())),
         ty => Ok(without_waste(cast(array, &ty.arrow())?)),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use bytes::Bytes;
-use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use parquet::arrow::arrow_writer::{ArrowRowGroupWriterFactory, ArrowWriter, ArrowWriterOptions, compute_leaves};
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
@@ -19,6 +18,7 @@ use quire_types::{
 };
 
 use crate::bounds::bounds;
+use crate::field_ids::{self, with_field_id};
 use crate::key_hashes::hashes_of_keys;
 use crate::member_columns::MemberColumns;
 use crate::sketch::{distinct_estimate, sketch};
@@ -59,6 +59,7 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
         return Err(SegmentError::Inconsistent(format!("{} columns given for {} of the table", rows.num_columns(), columns.len())));
     }
     let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
+    let fields: Vec<Field> = columns.iter().map(FileColumn::field).collect();
     let mut sketches: Vec<Bytes> =
         rows.columns().iter().zip(&columns).map(|(a, c)| if c.id == ROW_ID_COLUMN { Bytes::new() } else { sketch(a) }).collect();
     let sorted_by = sorted_by(table, rows)?;
@@ -80,7 +81,7 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     let mut groups = Vec::new();
     for start in (0..rows.num_rows()).step_by(group_rows) {
         let slice = rows.slice(start, group_rows.min(rows.num_rows() - start));
-        let mut arrays = slice.columns().iter().map(to_file).collect::<Result<Vec<_>, _>>()?;
+        let mut arrays = slice.columns().iter().zip(&fields).map(|(array, field)| to_file(array, field)).collect::<Result<Vec<_>, _>>()?;
         let describe = |array: &ArrayRef, ty| (array.null_count(), bounds(array, ty));
         let mut pages: Vec<_> = slice.columns().iter().zip(&types).map(|(array, ty)| describe(array, *ty)).collect();
         let taken = members.take(&slice);
@@ -170,18 +171,22 @@ struct FileColumn {
 
 impl FileColumn {
     fn field(&self) -> Field {
-        // Field ids are signed in Parquet; the hidden column's is -1.
-        let id = self.id.0 as i32;
-        Field::new(&self.name, file_type(self.ty), true)
-            .with_metadata([(PARQUET_FIELD_ID_META_KEY.to_string(), id.to_string())].into_iter().collect())
+        let data_type = match self.ty {
+            SqlType::Array(element) => {
+                let element = Field::new(lists::LEAF[1], file_type(element.ty()), true);
+                DataType::List(Arc::new(with_field_id(element, field_ids::of_element(self.id))))
+            }
+            ty => file_type(ty),
+        };
+        with_field_id(Field::new(&self.name, data_type, true), field_ids::of_column(self.id))
     }
 }
 
+/// The type in a file of values that are no arrays.
 fn file_type(ty: SqlType) -> DataType {
     match ty {
         SqlType::Interval => DataType::FixedSizeBinary(interval::BYTES),
         SqlType::Range(_) | SqlType::Multirange(_) => DataType::LargeBinary,
-        SqlType::Array(element) => lists::in_file(file_type(element.ty())),
         ty => ty.arrow(),
     }
 }
@@ -192,10 +197,11 @@ fn file_columns(table: &TableDef, options: EncodeOptions) -> Vec<FileColumn> {
     columns.chain(hidden).collect()
 }
 
-fn to_file(array: &ArrayRef) -> Result<ArrayRef, SegmentError> {
-    match array.data_type() {
-        DataType::Interval(_) => interval::to_bytes(array),
-        DataType::List(_) => lists::with_items(array, lists::LEAF[1], to_file),
+/// The values as the file's `field` has them.
+fn to_file(array: &ArrayRef, field: &Field) -> Result<ArrayRef, SegmentError> {
+    match (array.data_type(), field.data_type()) {
+        (DataType::Interval(_), _) => interval::to_bytes(array),
+        (_, DataType::List(element)) => lists::with_items(array, element, |items| to_file(items, element)),
         _ => Ok(range_bytes(array).map_or_else(|| array.clone(), |bytes| Arc::new(bytes) as ArrayRef)),
     }
 }

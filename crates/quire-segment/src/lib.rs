@@ -19,6 +19,8 @@ pub use sort::sort_by_clustering;
 mod encode;
 pub use encode::{EncodeOptions, EncodedSegment, encode};
 
+mod field_ids;
+
 mod bounds;
 pub use bounds::bounds;
 

@@ -3,27 +3,22 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, ListArray};
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::Field;
 
 use crate::SegmentError;
 
 /// What Parquet calls the leaf of a list, below the column's own name.
 pub(crate) const LEAF: [&str; 2] = ["list", "element"];
 
-/// The type of lists in a file.
-pub(crate) fn in_file(items: DataType) -> DataType {
-    DataType::List(Arc::new(Field::new(LEAF[1], items, true)))
-}
-
-/// The lists with other items in the places of their own.
+/// The lists with other items in the places of their own. The items get the name and the metadata of `field`.
 pub(crate) fn with_items(
     lists: &ArrayRef,
-    name: &str,
+    field: &Field,
     change: impl FnOnce(&ArrayRef) -> Result<ArrayRef, SegmentError>,
 ) -> Result<ArrayRef, SegmentError> {
     let found = || SegmentError::Inconsistent(format!("a page of lists holds {}", lists.data_type()));
     let lists = lists.as_list_opt::<i32>().ok_or_else(found)?;
     let items = change(lists.values())?;
-    let field = Arc::new(Field::new(name, items.data_type().clone(), true));
+    let field = Arc::new(field.clone().with_data_type(items.data_type().clone()));
     Ok(Arc::new(ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned())?))
 }

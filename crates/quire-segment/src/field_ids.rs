@@ -1,0 +1,26 @@
+//! Parquet field ids, by which readers of table formats such as Iceberg find columns. These readers want a positive id on every field.
+//!
+//! Quire never reads field ids: it finds a column by its position in the manifest. So files with other ids stay readable.
+
+use arrow::datatypes::Field;
+use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+use quire_types::{ColumnId, ROW_ID_COLUMN};
+
+use crate::members::FIRST_MEMBER;
+
+/// The elements of an array column have this plus the column's id. A table reaches such a column id only after a million ADD COLUMNs.
+const FIRST_ELEMENT: u32 = 1 << 20;
+/// The hidden column of row ids: above the elements, below the members of documents.
+const ROW_ID: u32 = FIRST_MEMBER - 1;
+
+pub(crate) fn of_column(column: ColumnId) -> u32 {
+    if column == ROW_ID_COLUMN { ROW_ID } else { column.0 }
+}
+
+pub(crate) fn of_element(column: ColumnId) -> u32 {
+    FIRST_ELEMENT + column.0
+}
+
+pub(crate) fn with_field_id(field: Field, id: u32) -> Field {
+    field.with_metadata([(PARQUET_FIELD_ID_META_KEY.to_string(), id.to_string())].into())
+}
