@@ -88,11 +88,16 @@ type Message = (u8, Vec<u8>);
 impl Session {
     /// Opens a session of the superuser in the one database.
     pub async fn open(address: &str) -> Result<Session, PgError> {
+        Session::open_in(address, "quire").await
+    }
+
+    /// Connects to another database than the first.
+    pub async fn open_in(address: &str, database: &str) -> Result<Session, PgError> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let mut session = Session { stream: BufReader::new(stream) };
         let mut body = PROTOCOL_3_0.to_be_bytes().to_vec();
-        body.extend_from_slice(b"user\0quire\0database\0quire\0\0");
+        body.extend_from_slice(format!("user\0quire\0database\0{database}\0\0").as_bytes());
         session.send(&[&(body.len() as u32 + 4).to_be_bytes()[..], &body].concat()).await?;
         session.answer().await?;
         Ok(session)
