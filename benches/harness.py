@@ -28,7 +28,7 @@ def option(parser: argparse.ArgumentParser, flag: str, default: object, **more: 
     parser.add_argument(f"--{flag}", default=default, **more)
 
 
-def parser(name: str, description: str | None, out: str = "docs/benchmarks") -> argparse.ArgumentParser:
+def parser(name: str, description: str | None, out: str = "reports/bench") -> argparse.ArgumentParser:
     """With the flags that all measurements have."""
     path = pathlib.Path
     made = argparse.ArgumentParser(prog=name, description=description, formatter_class=argparse.ArgumentDefaultsHelpFormatter)

@@ -14,7 +14,7 @@ from cluster import Dev, Unfit, running
 
 
 def arguments() -> argparse.Namespace:
-    made = harness.parser("quick", __doc__, out="reports/bench")
+    made = harness.parser("quick", __doc__)
     made.add_argument("--only", choices=list(MEASURED))
     harness.option(made, "scale", 1.0, type=float, help="scale factor of TPC-H")
     return made.parse_args()

@@ -25,7 +25,7 @@ PAUSE_SECONDS = 0.001
 
 
 def arguments() -> argparse.Namespace:
-    made = harness.parser("start", __doc__, out="reports/bench")
+    made = harness.parser("start", __doc__)
     harness.option(made, "scale", 1.0, type=float, help="scale factor of TPC-H")
     harness.option(made, "starts", 10, type=int, help="starts for each first statement")
     made.add_argument("--data", type=pathlib.Path, metavar="DIR", help="storage that was loaded before")

@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Rows that are updated again and again.
 const HOT: i64 = 40;
-/// Seven of each of four tiers, the bound that docs/architecture.md names, and what two seals bring.
+/// Seven of each of four tiers, the bound that docs/internals/architecture.md names, and what two seals bring.
 const SMALL_SEGMENTS_MAX: u64 = 28 + 2;
 
 async fn numbers(client: &Client, sql: &str) -> Result<(i64, i64)> {

@@ -176,7 +176,7 @@ fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
     })
 }
 
-/// Equal to the letter, but for the last digits of fractions: `docs/compatibility.md`, "Digits of numerics". Sums of floats depend on
+/// Equal to the letter, but for the last digits of fractions: `docs/guide/coming-from-postgresql.md`, "Digits of numerics". Sums of floats depend on
 /// the order in which they are added.
 fn same_value(theirs: &Option<String>, ours: &Option<String>, column: &Column) -> bool {
     let (Some(theirs), Some(ours)) = (theirs, ours) else { return theirs == ours };

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-/// The yardstick: see `docs/compatibility.md`.
+/// The yardstick: see `docs/guide/coming-from-postgresql.md`.
 const VERSION: &str = "15";
 
 const PORTS_TRIED: u8 = 3;

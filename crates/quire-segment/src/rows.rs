@@ -1,7 +1,7 @@
 //! Delta rows as bytes: what one commit inserted into one table.
 //!
 //! An Arrow IPC stream begins with its schema, for one row as for a million. Here columns are named by their ids and SQL types, and the
-//! rows follow as one IPC message. docs/formats.md has it byte by byte.
+//! rows follow as one IPC message. docs/internals/formats.md has it byte by byte.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
