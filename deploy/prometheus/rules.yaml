@@ -100,6 +100,19 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The archive of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind: were all storage nodes lost now, so much would be gone"
+      - alert: QuireStoreUnchecked
+        # docs/operating/wrong-store.md
+        expr: quire_storage_store_checked == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Storage node {{ $labels.node }} has not found its database in the object store, and writes nothing there"
+      - alert: QuireForgottenDatabaseRuns
+        # docs/operating/wrong-store.md
+        expr: quire_storage_forgotten == 1
+        labels: { severity: page }
+        annotations:
+          summary: "The database of {{ $labels.instance }} was said to be gone for good, and runs: clients may be writing to two databases"
       - alert: QuireFollowerBehind
         # entries in the leader's log that are not known to be on the follower; the log keeps 5,000 behind its last snapshot
         expr: quire_storage_follower_lag_entries > 10000

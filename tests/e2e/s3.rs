@@ -109,8 +109,10 @@ async fn without_the_bucket_small_commits_go_on_and_the_rest_waits_for_it() -> R
 #[tokio::test]
 async fn a_bucket_that_refuses_is_named_when_it_is_needed() -> Result<()> {
     let s3 = S3::start().await?;
-    let wrong = s3.holds(Cluster::builder().storage_nodes(1).compute_nodes(1)).env("AWS_SECRET_ACCESS_KEY", "wrong");
-    let mut cluster = wrong.allow_log("\"level\":\"").start().await?;
+    let mut cluster = s3.holds(Cluster::builder().storage_nodes(1).compute_nodes(1)).allow_log("\"level\":\"").start().await?;
+    cluster.storage(0).stop().await?;
+    cluster.storage(0).set_env("AWS_SECRET_ACCESS_KEY", "wrong");
+    cluster.storage(0).restart().await?;
     let client = cluster.connect(0).await?;
     client.batch_execute("CREATE TABLE small (id int PRIMARY KEY); INSERT INTO small VALUES (1)").await?;
     let failed = program::run(&["tpch", "load", "--url", &url(&cluster, 0), "--scale", "0.01"]).await?;
@@ -119,6 +121,16 @@ async fn a_bucket_that_refuses_is_named_when_it_is_needed() -> Result<()> {
     ensure!(said.contains("signature") || said.contains("denied") || said.contains("403") || said.contains("forbidden"), "{said}");
     let seen: i64 = client.query_one("SELECT count(*) FROM small", &[]).await?.get(0);
     ensure!(seen == 1);
+    cluster.compute(0).stop().await?;
+    cluster.storage(0).stop().await?;
+
+    // With an empty disk the node cannot know that the bucket has a database, and begins no other one.
+    std::fs::remove_dir_all(cluster.data_dir(0))?;
+    let logged = cluster.storage(0).log()?.len();
+    cluster.storage(0).start()?;
+    cluster.storage(0).logs_after(logged, "no new database begins").await?;
+    cluster.storage(0).answers().await?;
+    ensure!(cluster.storage(0).readiness().await?.0 == 503);
     cluster.stop().await
 }
 

@@ -15,6 +15,9 @@ pub use dev::{Quire, QuireBuilder, connect};
 mod cluster;
 pub use cluster::{Cluster, ClusterBuilder};
 
+mod packaged;
+pub use packaged::Machine;
+
 mod link;
 pub use link::Link;
 

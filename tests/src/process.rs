@@ -71,6 +71,21 @@ impl Process {
         Ok(())
     }
 
+    /// From its next start on, the variable of its environment has this value.
+    pub fn set_env(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_string(), value.to_string()));
+    }
+
+    /// Returns once its log has this text after the first `bytes` bytes.
+    pub async fn logs_after(&self, bytes: usize, text: &str) -> Result<()> {
+        let deadline = Instant::now() + READY_TIMEOUT;
+        while !self.log()?.get(bytes..).is_some_and(|new| new.contains(text)) {
+            ensure!(Instant::now() < deadline, "{} does not log {text:?} in {READY_TIMEOUT:?}\n{}", self.name, logs::tail(&self.log));
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
     /// Returns once it has ended by itself, with its exit code.
     pub async fn ended(&mut self) -> Result<Option<i32>> {
         let deadline = Instant::now() + READY_TIMEOUT;

@@ -91,13 +91,23 @@ impl S3 {
 
     /// A cluster that keeps its segments here, under a prefix of its own.
     pub fn holds(&self, cluster: ClusterBuilder) -> ClusterBuilder {
-        cluster
-            .object_store(&format!("s3://{BUCKET}/tests/prefix"))
-            .env("AWS_ENDPOINT", &format!("http://127.0.0.1:{}", self.endpoint))
-            .env("AWS_ACCESS_KEY_ID", KEY)
-            .env("AWS_SECRET_ACCESS_KEY", SECRET)
-            .env("AWS_REGION", "us-east-1")
-            .env("AWS_ALLOW_HTTP", "true")
+        self.environment().iter().fold(cluster.object_store(&self.url()), |cluster, (name, value)| cluster.env(name, value))
+    }
+
+    /// The URL of the prefix that clusters use.
+    pub fn url(&self) -> String {
+        format!("s3://{BUCKET}/tests/prefix")
+    }
+
+    /// The variables by which a process finds the server and is let in.
+    pub fn environment(&self) -> [(&'static str, String); 5] {
+        [
+            ("AWS_ENDPOINT", format!("http://127.0.0.1:{}", self.endpoint)),
+            ("AWS_ACCESS_KEY_ID", KEY.into()),
+            ("AWS_SECRET_ACCESS_KEY", SECRET.into()),
+            ("AWS_REGION", "us-east-1".into()),
+            ("AWS_ALLOW_HTTP", "true".into()),
+        ]
     }
 
     /// One log a start, so that what one said is not taken for another's.

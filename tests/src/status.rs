@@ -20,6 +20,8 @@ pub struct NodeStatus {
     pub lag: Option<u64>,
     /// The last LSN it has applied.
     pub applied_lsn: u64,
+    /// Everything up to this LSN is in the archive; exact from the leader.
+    pub archived_lsn: u64,
     /// Segments in all manifests.
     pub segments: u64,
     /// Rows in deltas.
@@ -40,6 +42,7 @@ impl Cluster {
                 role: node["role"].as_str().context("a node without a role")?.to_string(),
                 lag: node["lag"].as_u64(),
                 applied_lsn: number("applied_lsn"),
+                archived_lsn: number("archived_lsn"),
                 segments: number("segments"),
                 delta_rows: number("delta_rows"),
             })
@@ -86,6 +89,11 @@ impl Cluster {
         let goal = led.iter().map(|n| n.applied_lsn).max();
         self.status_until("caught up", |nodes| nodes.iter().all(|n| n.role != "unreachable" && Some(n.applied_lsn) >= goal)).await?;
         Ok(())
+    }
+
+    /// Waits until the archive has everything that was committed.
+    pub async fn archived(&self) -> Result<Vec<NodeStatus>> {
+        self.status_until("archived", |nodes| nodes.iter().any(|n| n.role == "leader" && n.archived_lsn == n.applied_lsn)).await
     }
 
     /// Waits until all rows are in segments.

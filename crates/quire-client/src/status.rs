@@ -66,6 +66,10 @@ pub struct NodeStatus {
     pub is_joining: bool,
     /// The group is on its way from one set of voters to another.
     pub is_changing: bool,
+    /// Whether the node has found its log's name in the object store; `None` when it is too old to check.
+    pub is_store_checked: Option<bool>,
+    /// The object store says that the log is gone for good.
+    pub is_forgotten: bool,
 }
 
 /// A member of the Raft group.
@@ -160,6 +164,8 @@ impl From<v1::StatusReply> for NodeStatus {
             archive_lag_ms: reply.archive_lag_ms,
             is_joining: reply.is_joining,
             is_changing: reply.is_changing,
+            is_store_checked: reply.store_log_id.map(|log| !log.is_empty()),
+            is_forgotten: reply.is_forgotten,
         }
     }
 }

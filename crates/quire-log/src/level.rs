@@ -33,8 +33,10 @@ impl Level {
     pub const FIFTH: Level = Level(5);
     /// Columns of `regclass` and its kind. Materialized views that are known to be WITH NO DATA. Default privileges of one database.
     pub const SIXTH: Level = Level(6);
+    /// A leader sets the log's time back after a clock was ahead.
+    pub const SEVENTH: Level = Level(7);
     /// The newest that this version knows.
-    pub const NEWEST: Level = Level::SIXTH;
+    pub const NEWEST: Level = Level::SEVENTH;
 
     /// The level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {

@@ -14,6 +14,9 @@ pub use error::ObjectError;
 mod objects;
 pub use objects::{ObjectInfo, Objects, PutOutcome};
 
+mod write_lock;
+pub use write_lock::WriteLock;
+
 mod remote;
 
 mod timeouts;

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use crate::error::ObjectError;
 use crate::local::Local;
 use crate::remote::Remote;
+use crate::write_lock::WriteLock;
 
 /// Requests at once: an object store answers a hundred as fast as one, and sockets are not free.
 const REQUESTS_MAX: usize = 128;
@@ -46,6 +47,7 @@ pub struct Objects {
     backend: Backend,
     requests: Arc<Semaphore>,
     url: Arc<str>,
+    write_lock: WriteLock,
 }
 
 #[derive(Clone, Debug)]
@@ -83,13 +85,18 @@ impl Objects {
                 return Err(ObjectError::BadUrl { url: shown, reason });
             }
         };
-        Ok(Objects { backend, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), url: Arc::from(shown) })
+        Ok(Objects { backend, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), url: Arc::from(shown), write_lock: WriteLock::default() })
     }
 
     /// Objects in a bucket that a test or a simulation has made.
     pub(crate) fn over(store: Arc<dyn object_store::ObjectStore>) -> Objects {
         let backend = Backend::Remote(Remote::over(store));
-        Objects { backend, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), url: Arc::from("test") }
+        Objects { backend, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), url: Arc::from("test"), write_lock: WriteLock::default() }
+    }
+
+    /// The same store, in which puts and deletes fail while the lock is closed.
+    pub fn behind(&self, write_lock: WriteLock) -> Objects {
+        Objects { write_lock, ..self.clone() }
     }
 
     /// Where the objects are, without secrets.
@@ -100,6 +107,7 @@ impl Objects {
     /// Writes an object unless there is one with this key. Whatever the outcome, the object is durable when this returns.
     pub async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
         check_key(key)?;
+        self.write_lock.check()?;
         let length = bytes.len() as u64;
         let outcome = self
             .request("put", async {
@@ -205,6 +213,7 @@ impl Objects {
     /// Removes an object; fine when there is none.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         check_key(key)?;
+        self.write_lock.check()?;
         self.request("delete", async {
             match &self.backend {
                 Backend::Local(local) => local.delete(key).await,

@@ -4,7 +4,8 @@
 //! `raft::state_machine`. The leader `upload`s the queue about once a second, then an entry of the log removes it everywhere; now and then it
 //! writes a `checkpoint` of everything, so that a restore need not begin at the beginning. `replay` reads both, for `restore` and `verify`,
 //! and for `past`, which makes earlier points for readers.
-//! `timelines` says which log wrote what, when several use one store.
+//! `timelines` says which log wrote what, when several use one store; `identity` whether a store is a log's at all; `heartbeats` whether a
+//! log still runs; `clock_steps` which LSN a time means after a clock was wrong.
 //!
 //! Applied is committed: two nodes that both believe to lead write the same decisions. Their objects may overlap, and a reader takes each LSN
 //! once. No commit waits for the archive.
@@ -20,6 +21,12 @@ pub(crate) mod encoding;
 pub(crate) mod queue;
 
 pub(crate) mod timelines;
+
+pub(crate) mod identity;
+
+pub(crate) mod heartbeats;
+
+pub(crate) mod clock_steps;
 
 pub(crate) mod upload;
 

@@ -4,7 +4,8 @@
 //! them, and then go. Orphans were uploaded and never committed, or left the manifest while nobody watched: they go when they are older than
 //! any transaction may be. Both only by the leader, after it has made sure that it still leads and has looked into the manifest again.
 //!
-//! What other logs have written is left to them, and so is what they were restored with: see `archive::timelines`.
+//! What other logs have written is left to them, and so is what they were restored with, until they have been forgotten for as long as an orphan
+//! stays: see `archive::timelines`. Ages are measured by the earlier of this node's clock and the store's.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,8 +19,9 @@ use quire_types::{Lsn, SegmentMeta, View};
 use tokio::sync::{Mutex, RwLock};
 
 use crate::archive::ArchiveError;
+use crate::archive::names::Names;
 use crate::archive::past::Past;
-use crate::archive::timelines::{self, Rights, Timelines};
+use crate::archive::timelines::{Rights, Timelines};
 use crate::archive::upload::Archived;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
@@ -77,7 +79,6 @@ pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
     let look = (collector.options.objects() / 4).clamp(LOOK_MIN, LOOK_MAX);
     let sweep = (collector.options.orphan_age / 4).clamp(LOOK_MIN, SWEEP_MAX);
     let mut swept: Option<Instant> = None;
-    let mut complained = false;
     loop {
         tokio::select! {
             biased;
@@ -92,9 +93,10 @@ pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
                 collector.retired.watched_for() >= collector.options.objects() && collector.retired.watched_from() <= collector.archived();
             // What somebody reads may be among what left unseen.
             let watched = watched && !collector.retired.left_unseen_and_read();
-            if watched && collector.replica.is_leader() && swept.is_none_or(|at| clock::since(at) >= sweep) {
+            let is_due = watched && collector.replica.is_leader() && swept.is_none_or(|at| clock::since(at) >= sweep);
+            if is_due && let Some(now) = collector.replica.store_clock.now_for_removal() {
                 swept = Some(clock::now());
-                if let Err(error) = Box::pin(collector.sweep(&mut complained)).await {
+                if let Err(error) = Box::pin(collector.sweep(now)).await {
                     tracing::warn!(%error, "cannot look for orphans in the object store, trying again later");
                 }
             }
@@ -122,7 +124,11 @@ impl Collector {
 
     /// Removes segments whose retention is over. Another node than the leader only forgets them: the leader removes them.
     async fn remove_retired(&self) {
-        if let Some(due) = self.retired.due(self.options.objects(), self.archived()) {
+        // Only a leader learns the store's time, and only after its check of the store.
+        let now = if self.replica.is_leader() { self.replica.store_clock.now_for_removal() } else { Some(clock::wall()) };
+        let Some(now) = now else { return };
+        let ahead = clock::wall().saturating_sub(now);
+        if let Some(due) = self.retired.due(self.options.objects() + ahead, self.archived()) {
             if self.replica.published().agreed().level() < Level::FIFTH {
                 self.retired.give_up(due.lsn);
             } else if self.replica.is_leader()
@@ -135,7 +141,7 @@ impl Collector {
         if due.is_empty() || !self.replica.is_leader() {
             return;
         }
-        let rights = self.rights().await.inspect_err(|error| tracing::info!(%error, "cannot remove segments yet")).ok();
+        let rights = self.rights(now).await.inspect_err(|error| tracing::info!(%error, "cannot remove segments yet")).ok();
         let rights = match self.replica.linearize().await {
             Ok(()) => rights,
             Err(_) => None,
@@ -170,28 +176,38 @@ impl Collector {
     }
 
     /// What this log may remove, as the store says now.
-    async fn rights(&self) -> Result<Rights, ArchiveError> {
+    async fn rights(&self, now: Duration) -> Result<Rights, ArchiveError> {
         let Some(log) = self.replica.published().log_name() else { return Ok(Rights::default()) };
-        timelines::introduce(&self.objects, &log).await?;
         let mut timelines = self.timelines.lock().await;
         timelines.read(&self.objects).await?;
-        Ok(timelines.rights(&log))
+        Ok(timelines.rights(&log, now.saturating_sub(self.options.orphan_age)))
     }
 
-    /// Removes orphans.
-    async fn sweep(&self, complained: &mut bool) -> Result<(), ArchiveError> {
-        let rights = self.rights().await?;
-        if rights.sweeps_nothing() {
-            if !std::mem::replace(complained, true) {
-                tracing::warn!(
-                    objects = self.objects.url(),
-                    "the object store belongs to another log: what this one does not name is left there"
-                );
+    /// Removes the archives of logs that are gone. Returns whether a log that is not gone has segments that look like the first log's.
+    async fn sweep_archives(&self, now: Duration) -> Result<bool, ArchiveError> {
+        let (log, gone_by) = (self.replica.published().log_name().unwrap_or_default(), now.saturating_sub(self.options.orphan_age));
+        let logs = Names::logs(&self.objects).await?;
+        let mut timelines = self.timelines.lock().await;
+        timelines.read(&self.objects).await?;
+        for gone in logs.keys().filter(|other| timelines.may_remove_archive(&log, other, gone_by)) {
+            let mut found = self.objects.list(&format!("quire/{gone}")).await?;
+            // A checkpoint stops counting before it loses a part, and changes go from the oldest: what is left never passes for the whole.
+            found.sort_by_key(|object| !object.key.ends_with("/done"));
+            for object in &found {
+                self.objects.delete(&object.key).await?;
+                count("archive", object.bytes);
             }
-            return Ok(());
+            tracing::info!(log = gone, objects = found.len(), "removed the archive of a log that is gone");
         }
+        Ok(logs.keys().any(|other| timelines.is_intruder(other, gone_by)))
+    }
+
+    /// Removes orphans, and what logs have left that are gone.
+    async fn sweep(&self, now: Duration) -> Result<(), ArchiveError> {
+        let is_shared = self.sweep_archives(now).await?;
+        let rights = self.rights(now).await?;
+        let rights = if is_shared { rights.without_first() } else { rights };
         let found = self.objects.list(SEGMENTS).await?;
-        let now = clock::wall();
         let (named_before, waiting) = (named(&self.replica.view()), self.retired.keys());
         let (age, objects) = (self.options.orphan_age, found.len());
         let is_orphan = move |o: &ObjectInfo| {

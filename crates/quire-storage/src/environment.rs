@@ -43,14 +43,12 @@ fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
         std::fs::read_dir(&options.data_dir)
             .is_ok_and(|mut entries| entries.any(|entry| entry.is_ok_and(|entry| entry.file_name() != "lost+found")))
     };
-    match Objects::open(&options.object_store) {
-        Err(error) if has_run() => {
-            let objects = Objects::open_unseen(&options.object_store)?;
-            tracing::warn!(%error, "this node starts without the object store");
-            Ok(objects)
-        }
-        opened => opened,
+    if !has_run() {
+        return Objects::open(&options.object_store);
     }
+    // Nothing is made in place of a directory that is away. The node's check of the store reports it.
+    let opened = Objects::open_existing(&options.object_store).and_then(|_| Objects::open(&options.object_store));
+    opened.or_else(|_| Objects::open_unseen(&options.object_store))
 }
 
 type Served = Result<(), tonic::transport::Error>;

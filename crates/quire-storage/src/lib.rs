@@ -48,8 +48,9 @@ mod locks;
 mod recent_notifications;
 
 mod archive;
+pub use archive::heartbeats::Heartbeat;
 pub use archive::replay::RestoreTarget;
-pub use archive::restore::{RestoreError, RestoreOptions, Restored, forget, restore};
+pub use archive::restore::{RestoreError, RestoreOptions, Restored, forget, rehearse, restore};
 pub use archive::verify::{Verified, VerifyOptions, verify};
 
 mod pressure;
@@ -66,6 +67,10 @@ mod rewrite;
 mod put;
 
 mod overwrite_check;
+
+mod store_watch;
+
+mod store_clock;
 
 mod retired;
 

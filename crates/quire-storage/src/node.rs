@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use tonic::service::Routes;
 
 use crate::archive::checkpoint::{Checkpointer, run_checkpointer};
+use crate::archive::identity::Identity;
 use crate::archive::past::Past;
 use crate::archive::upload::{Archived, Uploader, run_uploader};
 use crate::collect::{Collector, run_collector};
@@ -50,6 +51,7 @@ use crate::rpc::storage::{Guards, StorageService};
 use crate::seal::{Sealer, run_sealer};
 use crate::space::Space;
 use crate::store::OrderedStore;
+use crate::store_watch::{self, StoreCheck, StoreWatch};
 use crate::{StorageError, StorageOptions, format, known_group, overwrite_check};
 
 /// Milliseconds between a leader's signs of life.
@@ -106,7 +108,17 @@ impl StorageNode {
         let Opened { store, closed: store_closed, replaces } =
             log_damage::open(&options.data_dir, is_alone(&options)).map_err(dir_error)?;
         let store: Arc<dyn OrderedStore> = store;
-        overwrite_check::refuse(&objects, &shutdown).await?;
+        let published = Arc::new(Published::default());
+        let retired = Arc::new(RetiredSegments::new(Readers::new(options.keep.orphan_age)));
+        restored::begin(store.as_ref(), &objects, &options.peers).await?;
+        let machine = StateMachine::load(store.clone(), published.clone(), options.keep.retention, retired.clone());
+        let machine = machine.map_err(|e| dir_error(e.to_string()))?;
+        let identity = Identity::new(objects.clone(), store.clone(), published.clone());
+        let store_check = Arc::new(StoreCheck::new(identity, published.clone(), shutdown.clone()));
+        store_check.at_start().await?;
+        let (unguarded, objects) = (objects, store_check.identity.guarded_objects());
+        // A node without a log may be about to claim the store, and the claim relies on this check.
+        overwrite_check::refuse(if published.log_name().is_some() { &objects } else { &unguarded }, &shutdown).await?;
         let cache = CacheOptions {
             dir: Some(options.data_dir.join("pages")),
             memory_bytes: 0,
@@ -115,11 +127,6 @@ impl StorageNode {
         };
         let pages = PageStore::open(objects.clone(), cache).await.map_err(|e| dir_error(e.to_string()))?;
 
-        let published = Arc::new(Published::default());
-        let retired = Arc::new(RetiredSegments::new(Readers::new(options.keep.orphan_age)));
-        restored::begin(store.as_ref(), &objects, &options.peers).await?;
-        let machine = StateMachine::load(store.clone(), published.clone(), options.keep.retention, retired.clone());
-        let machine = machine.map_err(|e| dir_error(e.to_string()))?;
         let cluster = Cluster::new(&options.peers, published.clone());
         let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;
@@ -183,6 +190,7 @@ impl StorageNode {
             .add_service(v1::admin_server::AdminServer::new(AdminService {
                 replica: replica.clone(),
                 object_store: objects.url().to_string(),
+                store_check: store_check.clone(),
                 space: space.clone(),
                 archived: archived.clone(),
                 gate: gate.clone(),
@@ -209,6 +217,8 @@ impl StorageNode {
             history: options.keep.objects(),
             retired: retired.clone(),
         };
+        let store_watch =
+            StoreWatch { node: options.node_id, replica: replica.clone(), check: store_check.clone(), objects: objects.clone() };
         let collector = Collector::new(replica.clone(), objects, retired.clone(), options.keep.clone(), uploads, archived.clone(), past);
         let watch = members::Watch {
             node: options.node_id,
@@ -221,6 +231,7 @@ impl StorageNode {
         };
         let background = [
             task::spawn("watch the members", members::run(watch, shutdown.clone())),
+            task::spawn("watch the object store", store_watch::run(store_watch, shutdown.clone())),
             task::spawn("seal", run_sealer(sealer.clone(), shutdown.clone())),
             task::spawn("compact", run_compactor(compactor, shutdown.clone())),
             task::spawn("collect", run_collector(collector, shutdown.clone())),
@@ -235,7 +246,7 @@ impl StorageNode {
             ),
         ];
         let membership = Arc::new(gate.membership());
-        let joining = Joining { node: options.node_id, peers: options.peers, reach, cluster, had_log: replaces.is_some() };
+        let joining = Joining { node: options.node_id, peers: options.peers, reach, cluster, had_log: replaces.is_some(), store_check };
         task::spawn("set up the group", set_up(replica.clone(), gate, joining, replaces, shutdown.clone()));
         let stopping = shutdown.clone();
         let server = task::spawn("storage server", async move {
@@ -395,7 +406,8 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
     config.validate().map(Arc::new).map_err(|e| e.to_string())
 }
 
-/// Makes this node a member of the group. The node with the lowest number forms a new one; whoever leads names a log that has no name.
+/// Makes this node a member of the group. The node with the lowest number forms a new one; whoever leads gives a log that has no name
+/// the one that was claimed in the object store.
 async fn set_up(replica: Arc<Replica>, gate: Gate, joining: Joining, damaged: Option<PathBuf>, shutdown: Shutdown) {
     let joined = rejoin_guard::join(&gate, replica.raft(), &joining, &shutdown).await;
     let may_form = match joined.and_then(|()| gate.may_form()) {
@@ -411,9 +423,11 @@ async fn set_up(replica: Arc<Replica>, gate: Gate, joining: Joining, damaged: Op
         log_damage::forget(damaged).await;
     }
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-    let Joining { node, peers, reach, .. } = joining;
-    if may_form && peers.keys().next() == Some(&node) && !replica.raft().is_initialized().await.unwrap_or(true) {
-        let members: BTreeMap<u64, BasicNode> = peers.into_iter().map(|(id, address)| (id.0, BasicNode::new(address))).collect();
+    let forms = may_form && joining.is_founder();
+    let Joining { peers, reach, store_check, .. } = &joining;
+    if forms && !replica.raft().is_initialized().await.unwrap_or(true) {
+        joining.await_members().await;
+        let members: BTreeMap<u64, BasicNode> = peers.iter().map(|(id, address)| (id.0, BasicNode::new(address))).collect();
         if let Err(error) = replica.raft().initialize(members).await {
             tracing::warn!(%error, "cannot form the group; another node may have");
         }
@@ -421,11 +435,18 @@ async fn set_up(replica: Arc<Replica>, gate: Gate, joining: Joining, damaged: Op
     while replica.published().log_name().is_none() && !shutdown.is_triggered() {
         if replica.is_leader() {
             // A new log is at the newest level before anybody uses it.
-            level_change::once(&replica, &reach).await;
-            let name = format!("{:032x}", quire_kit::random::u128());
-            if let Err(error) = replica.propose_name(name).await {
+            level_change::once(&replica, reach).await;
+            // An earlier leader's name may be in the log and not applied yet.
+            let is_unnamed = replica.linearize().await.is_ok() && replica.published().log_name().is_none();
+            if is_unnamed
+                && let Some(name) = store_check.claim().await
+                && let Err(error) = replica.propose_name(name).await
+            {
                 tracing::debug!(%error, "cannot name the log yet");
             }
+        } else if forms && replica.raft().metrics().borrow_watched().last_log_index.unwrap_or(0) == 0 {
+            // After a restart the others still wait for this node's claim.
+            store_check.claim().await;
         }
         backoff.wait().await;
     }

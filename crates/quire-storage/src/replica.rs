@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_log::Level;
 use quire_proto::encode_entry;
-use quire_types::{Change, DeltaMeta, LogEntry, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId, View};
+use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId, View};
 
 use crate::node::LEASED_ANSWER_AGE_MAX;
 use crate::persist::delta_key;
@@ -23,6 +23,7 @@ use crate::raft::{Group, Horizon, Proposal, Raft};
 use crate::read_leases::{LEASE, ReadLeases};
 use crate::recent_notifications::{Notified, ToldBy};
 use crate::store::{Family, OrderedStore, StoreFailure};
+use crate::store_clock::StoreClock;
 
 /// Log entries whose changes are kept for callers that are a little behind; others get everything.
 const RECENT_MAX: usize = 4096;
@@ -227,11 +228,12 @@ pub(crate) struct Replica {
     published: Arc<Published>,
     ahead: Arc<Ahead>,
     pub(crate) leases: ReadLeases,
+    pub(crate) store_clock: StoreClock,
 }
 
 impl Replica {
     pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<Published>, ahead: Arc<Ahead>) -> Replica {
-        Replica { raft, store, published, ahead, leases: ReadLeases::new() }
+        Replica { raft, store, published, ahead, leases: ReadLeases::new(), store_clock: StoreClock::default() }
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -301,7 +303,8 @@ impl Replica {
         check_level(entries, agreed.level())?;
         let encoded = entries.iter().map(encode_entry).collect();
         let proposal = match agreed.level() >= Level::SECOND {
-            true => Proposal::Timed { at: agreed.time(), entries: encoded },
+            // An entry whose time is before the log's gets the log's when it is applied.
+            true => Proposal::Timed { at: LogTime(clock::wall().as_micros() as u64), entries: encoded },
             false => Proposal::Entries(encoded),
         };
         let outcomes = self.write(proposal).await?;
@@ -340,6 +343,11 @@ impl Replica {
     /// Gives up what only points before this one need.
     pub(crate) async fn propose_horizon(&self, horizon: Horizon) -> Result<(), ProposeError> {
         self.write(Proposal::Horizon(horizon)).await.map(|_| ())
+    }
+
+    /// Sets the log's time back. Needs level 7.
+    pub(crate) async fn propose_time(&self, at: LogTime) -> Result<(), ProposeError> {
+        self.write(Proposal::SetTime(at)).await.map(|_| ())
     }
 
     async fn write(&self, proposal: Proposal) -> Result<Vec<Outcome>, ProposeError> {

@@ -9,6 +9,8 @@ use serde::Serialize;
 
 use crate::cli::{Format, Status};
 
+const STORE_PAGE: &str = "docs/operating/wrong-store.md";
+
 /// What one node says of itself, or why it does not.
 #[derive(Serialize)]
 struct Node {
@@ -52,6 +54,24 @@ fn held_back(nodes: &[Node]) -> Option<String> {
     let newest = known().map(|status| status.newest_level).max()?;
     let old: Vec<String> = known().filter(|status| status.newest_level < newest).map(|status| status.node_id.to_string()).collect();
     (!old.is_empty()).then(|| format!("upgrade node {}: until then the log stays below level {newest}", old.join(" and node ")))
+}
+
+/// Nodes whose object store has another URL than the first node's or is not checked yet, and the alarm of a forgotten log.
+fn store_notes(nodes: &[Node]) -> Vec<String> {
+    let known: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref()).collect();
+    let mut notes = vec![];
+    for status in &known {
+        let (node, url) = (status.node_id, &status.object_store);
+        if status.is_store_checked == Some(false) {
+            notes.push(format!("node {node} has not found its database in {url} yet, and writes nothing there: see {STORE_PAGE}"));
+        } else if *url != known[0].object_store {
+            notes.push(format!("node {node} has its objects in {url}"));
+        }
+    }
+    if known.iter().any(|status| status.is_forgotten) {
+        notes.push(format!("ALARM: this database was said to be gone for good, and runs: see {STORE_PAGE}"));
+    }
+    notes
 }
 
 fn print(nodes: &[Node]) {
@@ -104,6 +124,9 @@ fn print(nodes: &[Node]) {
             leader.archived_lsn,
             if behind > 0.0 { format!(", {behind:.1} s behind") } else { String::new() }
         );
+    }
+    for line in store_notes(nodes) {
+        quire_kit::say!("{line}");
     }
     if let Some(held_back) = held_back(nodes) {
         quire_kit::say!("{held_back}");

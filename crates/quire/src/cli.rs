@@ -275,14 +275,17 @@ pub(crate) struct Restore {
     pub(crate) archive: Archive,
     /// Data directory to make, for one storage node; the others start with empty ones
     #[arg(long, env = "QUIRE_DATA_DIR", value_name = "DIR")]
-    pub(crate) data_dir: PathBuf,
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Only try it, in a temporary directory unless one is given: nothing stays, and nothing is written to the object store
+    #[arg(long, env = "QUIRE_DRY_RUN")]
+    pub(crate) dry_run: bool,
     /// Up to this LSN; by default everything
     #[arg(long, env = "QUIRE_TO_LSN", value_name = "N", conflicts_with = "to_time")]
     pub(crate) to_lsn: Option<u64>,
     /// Up to this time: 2026-12-01T14:05:00Z
     #[arg(long, env = "QUIRE_TO_TIME", value_name = "TIME", value_parser = time)]
     pub(crate) to_time: Option<std::time::SystemTime>,
-    /// The old database is gone for good: the new one may remove what only the old one needed
+    /// The old database is gone for good: the new one may remove what only the old one needed. Refused while the old one runs
     #[arg(long, env = "QUIRE_OLD_IS_GONE")]
     pub(crate) old_is_gone: bool,
 }

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use bytesize::ByteSize;
-use quire_storage::{RestoreOptions, RestoreTarget, Verified, VerifyOptions};
+use quire_storage::{Heartbeat, RestoreOptions, RestoreTarget, Verified, VerifyOptions};
 use quire_types::{LogTime, Lsn};
 
 use crate::cli::{Forget, Restore, Verify};
@@ -20,38 +20,59 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         }
         (None, None) => RestoreTarget::Newest,
     };
+    ensure!(!(args.dry_run && args.old_is_gone), "--dry-run changes nothing, so it does not go with --old-is-gone");
+    let temporary = || std::env::temp_dir().join(format!("quire-restore-{:016x}", quire_kit::random::u64()));
+    let data_dir = args.data_dir.or_else(|| args.dry_run.then(temporary));
+    let data_dir = data_dir.context("say with --data-dir where to restore to, or only try it with --dry-run")?;
     let began = quire_kit::clock::now();
     let options = RestoreOptions {
         object_store: args.archive.from,
-        data_dir: args.data_dir.clone(),
+        data_dir: data_dir.clone(),
         log: args.archive.log_name,
         target,
         old_is_gone: args.old_is_gone,
     };
-    let restored = Box::pin(quire_storage::restore(options)).await?;
+    let restored = match args.dry_run {
+        true => Box::pin(quire_storage::rehearse(options)).await?,
+        false => Box::pin(quire_storage::restore(options)).await?,
+    };
     quire_kit::say!(
-        "restored {} tables with {} rows as of LSN {} ({}) in {:.1} s",
+        "{} {} tables with {} rows as of LSN {} ({}) in {:.1} s",
+        if args.dry_run { "would have restored" } else { "restored" },
         restored.tables,
         restored.rows,
         restored.lsn,
         shown(restored.at),
         began.elapsed().as_secs_f64(),
     );
-    quire_kit::say!("log {} goes on as {}", restored.parent, restored.log);
-    quire_kit::say!("start one storage node on {}, the others on empty directories", args.data_dir.display());
+    say_last_seen(&restored.parent, restored.heartbeat);
+    if args.dry_run {
+        quire_kit::say!("this was a dry run: nothing was changed");
+    } else {
+        quire_kit::say!("log {} goes on as {}", restored.parent, restored.log);
+        quire_kit::say!("start one storage node on {}, the others on empty directories", data_dir.display());
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Shows how stale an archive is: an old last commit alone may mean an idle database.
+fn say_last_seen(log: &str, heartbeat: Option<Heartbeat>) {
+    if let Some(Heartbeat { at, lsn, .. }) = heartbeat {
+        quire_kit::say!("log {log} was last seen running at {}, with LSN {lsn}", shown(at));
+    }
 }
 
 /// `quire admin verify`. Fails when something is wrong.
 pub(crate) async fn verify(args: Verify) -> anyhow::Result<ExitCode> {
     let options = VerifyOptions { object_store: args.archive.from, log: args.archive.log_name, reads_pages: args.read_pages };
     let verified = Box::pin(quire_storage::verify(options)).await?;
-    let Verified { log, first, first_at, last, last_at, tables, rows, segments, bytes, problems } = verified;
+    let Verified { log, first, first_at, last, last_at, tables, rows, segments, bytes, heartbeat, problems } = verified;
     quire_kit::say!("log {log}: {tables} tables with {rows} rows in {segments} segments of {}", ByteSize(bytes));
     match first {
         Lsn(0) => quire_kit::say!("a restore leads to any LSN up to {last} ({})", shown(last_at)),
         first => quire_kit::say!("a restore leads to any LSN from {first} ({}) to {last} ({})", shown(first_at), shown(last_at)),
     }
+    say_last_seen(&log, heartbeat);
     for problem in &problems {
         quire_kit::say!("problem: {problem}");
     }
@@ -61,7 +82,10 @@ pub(crate) async fn verify(args: Verify) -> anyhow::Result<ExitCode> {
 /// `quire admin forget`.
 pub(crate) async fn forget(args: Forget) -> anyhow::Result<ExitCode> {
     quire_storage::forget(&args.from, &args.log_name).await?;
-    quire_kit::say!("log {} is gone for good: databases restored from it remove what only it needed", args.log_name);
+    quire_kit::say!(
+        "log {} is gone for good: after their --orphan-age the other databases in the store remove what only it needed",
+        args.log_name
+    );
     Ok(ExitCode::SUCCESS)
 }
 

@@ -136,7 +136,7 @@ impl Checkpointer {
     /// Removes what leads only to states whose segments are gone.
     async fn remove_old(&self, names: &Names) -> Result<(), ArchiveError> {
         let listing = names.list(&self.objects).await?;
-        let now = clock::wall();
+        let Some(now) = self.replica.store_clock.now_for_removal() else { return Ok(()) };
         let mut kept_from = None;
         for checkpoint in listing.checkpoints.iter().rev() {
             let done = self.objects.head(&names::done(&checkpoint.prefix)).await?;

@@ -17,6 +17,7 @@ use quire_proto::v1;
 use quire_types::{Change, LogTime, Lsn, RowId, TableId, View};
 
 use crate::archive::ArchiveError;
+use crate::archive::clock_steps::{self, Step};
 use crate::archive::names::Names;
 use crate::archive::queue;
 use crate::archive::replay::{Follower, Replay, RestoreTarget, base, shown};
@@ -98,7 +99,7 @@ impl Past {
             return Ok(point);
         }
         let began = clock::now();
-        let point = Arc::new(self.make(target).await?);
+        let point = Arc::new(Point { target, ..self.make(Box::pin(self.resolve(target)).await?).await? });
         self.check(RestoreTarget::Lsn(point.view.lsn))?;
         tracing::debug!(
             lsn = point.view.lsn.0,
@@ -151,6 +152,21 @@ impl Past {
             RestoreTarget::Time(to) if to < at => Err(too_old(oldest, at)),
             _ => Ok(()),
         }
+    }
+
+    /// A time becomes an LSN where a clock was wrong.
+    async fn resolve(&self, target: RestoreTarget) -> Result<RestoreTarget, RestoreError> {
+        let RestoreTarget::Time(to) = target else { return Ok(target) };
+        let published = self.replica.published();
+        let log = published.log_name().unwrap_or_default();
+        let missing = Step::missing(published.view().lsn, published.agreed().terms().at, clock::wall());
+        let steps = clock_steps::steps_after(&self.objects, &log, to, missing).await?;
+        if steps.is_empty() {
+            return Ok(target);
+        }
+        let store = self.store.clone();
+        let queued = task::blocking(move || clock_steps::queued_times(store.as_ref())).await?;
+        clock_steps::resolve(&self.objects, &log, to, &steps, queued).await
     }
 
     async fn make(&self, target: RestoreTarget) -> Result<Point, PastError> {

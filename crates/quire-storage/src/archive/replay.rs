@@ -139,7 +139,7 @@ impl<F: Follower> Replay<F> {
         let bytes = changes.iter().map(Message::encoded_len).sum::<usize>() + rows.iter().map(|r| r.rows.len()).sum::<usize>();
         let changes = changes.into_iter().map(Change::try_from).collect::<Result<Vec<_>, _>>().map_err(|error| damaged(&error))?;
         self.view.apply(Lsn(lsn), &changes);
-        self.at = self.at.max(LogTime(at_us));
+        self.at = LogTime(at_us);
         self.follower.follow(&self.view, &changes, rows, bytes)
     }
 }

@@ -6,18 +6,21 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quire_kit::{clock, random, task};
 use quire_log::Level;
-use quire_objects::Objects;
+use quire_objects::{ObjectError, Objects, WriteLock};
 use quire_proto::v1;
 use quire_types::{Change, LogTime, Lsn, RowId, SegmentMeta, TableId, View};
+use tokio::sync::oneshot;
 
+use super::heartbeats::{self, Heartbeat};
 use super::names::{Listing, Names};
 use super::replay::{Follower, Replay, RestoreTarget, base, shown};
 use super::segment_descriptions::Described;
 use super::timelines::{self, Timeline, Timelines};
-use super::{ArchiveError, checkpoint};
+use super::{ArchiveError, checkpoint, clock_steps};
 use crate::format;
 use crate::persist::{self, Index};
 use crate::raft::restored;
@@ -48,7 +51,7 @@ pub struct RestoreOptions {
 pub struct Restored {
     /// The log that it was.
     pub parent: String,
-    /// The new log.
+    /// The new log; empty after a rehearsal.
     pub log: String,
     /// The last LSN of the one, after which the other goes on.
     pub lsn: Lsn,
@@ -58,14 +61,30 @@ pub struct Restored {
     pub tables: usize,
     /// Rows in them.
     pub rows: u64,
+    /// The old database's last sign of life; released versions give none.
+    pub heartbeat: Option<Heartbeat>,
 }
 
 /// Why nothing was restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// There is something in the data directory.
-    #[error("{0} is not empty: a restore needs a new directory")]
+    #[error("{0} is not empty: a restore needs an empty directory. Stop the storage node, and move away what is there")]
     NotEmpty(String),
+    /// The database that is said to be gone runs.
+    #[error(
+        "the database with the log {0} still runs, so it is not gone: nothing was changed. Stop its storage nodes first. To try a restore, use \
+         `quire restore --dry-run`; for a copy beside it, leave out --old-is-gone"
+    )]
+    StillRuns(String),
+    /// The restore has worked, and only the last step of `old_is_gone` has not.
+    #[error("the database is restored, but the old one is not forgotten: run `quire admin forget --log-name {log}`. {reason}")]
+    NotForgotten {
+        /// The old log.
+        log: String,
+        /// Why.
+        reason: String,
+    },
     /// The object store has no archive, or not of that log.
     #[error("{0}")]
     NoArchive(String),
@@ -127,8 +146,8 @@ impl From<ArchiveError> for RestoreError {
     }
 }
 
-impl From<quire_objects::ObjectError> for RestoreError {
-    fn from(error: quire_objects::ObjectError) -> RestoreError {
+impl From<ObjectError> for RestoreError {
+    fn from(error: ObjectError) -> RestoreError {
         RestoreError::Archive(error.to_string())
     }
 }
@@ -144,32 +163,73 @@ pub async fn restore(options: RestoreOptions) -> Result<Restored, RestoreError> 
     restore_from(Objects::open_existing(&options.object_store)?, options).await
 }
 
-/// The same out of these objects, wherever they are.
-pub(crate) async fn restore_from(objects: Objects, options: RestoreOptions) -> Result<Restored, RestoreError> {
-    let data_dir = options.data_dir.clone();
-    let unwritable = |error: std::io::Error| RestoreError::DataDir { dir: data_dir.display().to_string(), reason: error.to_string() };
-    let (is_new, unfinished) = (!data_dir.exists(), data_dir.join(UNFINISHED));
-    if !is_new {
-        // What is left of a restore that was killed.
-        remove(&unfinished).map_err(unwritable)?;
-        if std::fs::read_dir(&data_dir).map_err(unwritable)?.next().is_some() {
-            return Err(RestoreError::NotEmpty(data_dir.display().to_string()));
-        }
-    }
-    let result = Box::pin(restore_into(&data_dir, &unfinished, objects, options)).await;
-    if result.is_err() {
-        let removed = remove(&unfinished).and_then(|()| if is_new && data_dir.exists() { std::fs::remove_dir(&data_dir) } else { Ok(()) });
-        if let Err(error) = removed {
-            tracing::warn!(%error, dir = %data_dir.display(), "cannot remove what was restored");
-        }
-    }
+/// Does all of a restore that does not write to the object store, and leaves the data directory as it was.
+pub async fn rehearse(options: RestoreOptions) -> Result<Restored, RestoreError> {
+    let read_only = Objects::open_existing(&options.object_store)?
+        .behind(WriteLock::closed(ObjectError::Denied { reason: "this is a dry run".into() }));
+    let is_new = prepare(&options.data_dir)?;
+    let result = async {
+        let archive = Archive::of(read_only, options.log).await?;
+        let Replayed { view, at, writer, closed, heartbeat } = Box::pin(replay(&archive, &options.data_dir, options.target)).await?;
+        let log = archive.log.clone();
+        let view = task::blocking(move || writer.finish(view, &log, Timeline::default(), at)).await?;
+        let _closed = closed.await;
+        Ok(summary(archive.log, String::new(), &view, at, heartbeat))
+    };
+    let result = result.await;
+    clean_up(&options.data_dir, is_new);
     result
 }
 
-/// Says that a database is gone for good. Others that use the object store then remove what only it needed.
+/// Like [`restore`], out of these objects.
+pub(crate) async fn restore_from(objects: Objects, options: RestoreOptions) -> Result<Restored, RestoreError> {
+    let is_new = prepare(&options.data_dir)?;
+    let restored = Box::pin(restore_into(objects.clone(), &options)).await.inspect_err(|_| clean_up(&options.data_dir, is_new))?;
+    if options.old_is_gone {
+        let failed = |error: ArchiveError| RestoreError::NotForgotten { log: restored.parent.clone(), reason: error.to_string() };
+        timelines::forget(&objects, &restored.parent).await.map_err(failed)?;
+    }
+    Ok(restored)
+}
+
+/// Says that a database is gone for good, unless it runs. Others that use the object store then remove what only it needed.
 pub async fn forget(object_store: &str, log: &str) -> Result<(), RestoreError> {
     let archive = Archive::open(object_store, Some(log.to_string())).await?;
+    check_stopped(&archive).await?;
     Ok(timelines::forget(&archive.objects, log).await?)
+}
+
+async fn check_stopped(archive: &Archive) -> Result<(), RestoreError> {
+    match heartbeats::is_running(&archive.objects, &archive.log).await? {
+        true => Err(RestoreError::StillRuns(archive.log.clone())),
+        false => Ok(()),
+    }
+}
+
+fn unwritable(data_dir: &Path, reason: impl ToString) -> RestoreError {
+    RestoreError::DataDir { dir: data_dir.display().to_string(), reason: reason.to_string() }
+}
+
+/// Refuses a data directory that has anything but a file system's `lost+found`. Returns whether the directory is yet to be made.
+fn prepare(data_dir: &Path) -> Result<bool, RestoreError> {
+    if !data_dir.exists() {
+        return Ok(true);
+    }
+    // What is left of a restore that was killed.
+    remove(&data_dir.join(UNFINISHED)).map_err(|error| unwritable(data_dir, error))?;
+    let mut entries = std::fs::read_dir(data_dir).map_err(|error| unwritable(data_dir, error))?;
+    match entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
+        true => Ok(false),
+        false => Err(RestoreError::NotEmpty(data_dir.display().to_string())),
+    }
+}
+
+fn clean_up(data_dir: &Path, is_new: bool) {
+    let removed = remove(&data_dir.join(UNFINISHED));
+    let removed = removed.and_then(|()| if is_new && data_dir.exists() { std::fs::remove_dir(data_dir) } else { Ok(()) });
+    if let Err(error) = removed {
+        tracing::warn!(%error, dir = %data_dir.display(), "cannot remove what was restored");
+    }
 }
 
 fn remove(dir: &Path) -> std::io::Result<()> {
@@ -179,50 +239,77 @@ fn remove(dir: &Path) -> std::io::Result<()> {
     }
 }
 
-async fn restore_into(data_dir: &Path, unfinished: &Path, objects: Objects, options: RestoreOptions) -> Result<Restored, RestoreError> {
-    let unwritable = |reason: String| RestoreError::DataDir { dir: data_dir.display().to_string(), reason };
-    let Archive { objects, log: parent, listing } = Archive::of(objects, options.log).await?;
-    let target = options.target;
-    check_time(target)?;
-    let base = base(&objects, &listing, listing.first_change(), target).await?;
-    std::fs::create_dir_all(data_dir).map_err(|error| unwritable(error.to_string()))?;
-    let (store, closed) = RocksStore::open(unfinished).map_err(|error| unwritable(error.to_string()))?;
+/// The database at the target, in the unfinished log of a data directory.
+struct Replayed {
+    view: View,
+    at: LogTime,
+    writer: Writer,
+    /// Completes when the writer's store is closed.
+    closed: oneshot::Receiver<()>,
+    heartbeat: Option<Heartbeat>,
+}
+
+/// Reads the archive up to the target. Writes only into the data directory.
+async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Result<Replayed, RestoreError> {
+    let Archive { objects, log, listing } = archive;
+    check_time(asked)?;
+    let heartbeat = heartbeats::latest(objects, log).await?;
+    let target = match asked {
+        RestoreTarget::Time(to) => {
+            let archived = listing.changes.iter().map(|changes| changes.last).max().unwrap_or_default();
+            let steps =
+                clock_steps::steps_after(objects, log, to, heartbeat.and_then(|heartbeat| heartbeat.missing_step(archived))).await?;
+            Box::pin(clock_steps::resolve(objects, log, to, &steps, vec![])).await?
+        }
+        RestoreTarget::Newest | RestoreTarget::Lsn(_) => asked,
+    };
+    let base = base(objects, listing, listing.first_change(), target).await?;
+    std::fs::create_dir_all(data_dir).map_err(|error| unwritable(data_dir, error))?;
+    let (store, closed) = RocksStore::open(&data_dir.join(UNFINISHED)).map_err(|error| unwritable(data_dir, error))?;
     let mut index = Index::default();
     index.raise(Level::NEWEST);
-    let replay = Replay::new(Writer { store: store.clone(), index, changes: (Lsn(0), 0), writes: vec![], written_bytes: 0 });
-    let replay = Box::pin(replay.begin(&objects, &parent, base.as_ref())).await?;
-    let Replay { view, at, follower: writer } = Box::pin(replay.go_on(&objects, &parent, &listing, target)).await?;
+    let replay = Replay::new(Writer { store, index, changes: (Lsn(0), 0), writes: vec![], written_bytes: 0 });
+    let replay = Box::pin(replay.begin(objects, log, base.as_ref())).await?;
+    let Replay { view, at, follower: writer } = Box::pin(replay.go_on(objects, log, listing, target)).await?;
     check_target(target, &view, at)?;
-    check_segments(&objects, &view).await?;
+    if let RestoreTarget::Time(to) = asked {
+        check_reached(archive, to, view.lsn, at).await?;
+    }
+    check_segments(objects, &view).await?;
+    Ok(Replayed { view, at, writer, closed, heartbeat })
+}
+
+async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Restored, RestoreError> {
+    let data_dir = options.data_dir.as_path();
+    let archive = Archive::of(objects, options.log.clone()).await?;
+    let stopped = async { if options.old_is_gone { check_stopped(&archive).await } else { Ok(()) } };
+    // Side by side, since both take seconds. The replay is not cut short: its store must be closed before the directory is removed.
+    let (stopped, replayed) = futures::future::join(stopped, Box::pin(replay(&archive, data_dir, options.target))).await;
+    let Replayed { view, at, writer, closed, heartbeat } = stopped.and(replayed)?;
+    let Archive { objects, log: parent, .. } = archive;
 
     let log = format!("{:032x}", random::u128());
     let timeline = timelines::begin(&objects, &log, &parent, &view).await?;
     let finished = async {
         // Again, since only now nobody removes them.
         check_segments(&objects, &view).await?;
+        let store = writer.store.clone();
         let view = task::blocking({
             let log = log.clone();
             move || writer.finish(view, &log, timeline, at)
         });
         let view = view.await?;
         // The new log's archive begins whole.
-        checkpoint::write(&objects, store.clone(), &log, &view, at, Some(&mut Described::default())).await?;
-        if options.old_is_gone {
-            timelines::forget(&objects, &parent).await?;
-        }
-        drop(store);
+        checkpoint::write(&objects, store, &log, &view, at, Some(&mut Described::default())).await?;
         // The store says nothing when it is closed: it lets go.
         let _closed = closed.await;
-        format::check(data_dir).map_err(unwritable)?;
-        let named = std::fs::rename(unfinished, data_dir.join("log")).and_then(|()| std::fs::File::open(data_dir)?.sync_all());
-        named.map_err(|error| unwritable(error.to_string()))?;
+        format::check(data_dir).map_err(|reason| unwritable(data_dir, reason))?;
+        let named = std::fs::rename(data_dir.join(UNFINISHED), data_dir.join("log"));
+        named.and_then(|()| std::fs::File::open(data_dir)?.sync_all()).map_err(|error| unwritable(data_dir, error))?;
         Ok(view)
     };
     match Box::pin(finished).await {
-        Ok(view) => {
-            let (tables, rows) = (view.tables.len(), view.tables.values().map(|rows| rows.row_count()).sum());
-            Ok(Restored { parent, log, lsn: view.lsn, at, tables, rows })
-        }
+        Ok(view) => Ok(summary(parent, log, &view, at, heartbeat)),
         Err(error) => {
             if let Err(error) = timelines::forget(&objects, &log).await {
                 tracing::warn!(%error, "the object store keeps segments for a database that was not restored");
@@ -230,6 +317,11 @@ async fn restore_into(data_dir: &Path, unfinished: &Path, objects: Objects, opti
             Err(error)
         }
     }
+}
+
+fn summary(parent: String, log: String, view: &View, at: LogTime, heartbeat: Option<Heartbeat>) -> Restored {
+    let (tables, rows) = (view.tables.len(), view.tables.values().map(|rows| rows.row_count()).sum());
+    Restored { parent, log, lsn: view.lsn, at, tables, rows, heartbeat }
 }
 
 /// The archive of one log.
@@ -263,13 +355,18 @@ async fn only(objects: &Objects) -> Result<String, RestoreError> {
     let mut timelines = Timelines::default();
     timelines.read(objects).await?;
     let mut logs = Names::logs(objects).await?;
-    logs.retain(|log, _| !timelines.is_gone(log));
+    let gone: Vec<String> = logs.keys().filter(|log| timelines.is_gone(log)).cloned().collect();
+    logs.retain(|log, _| !gone.contains(log));
     match (logs.len(), logs.pop_first()) {
+        (_, None) if !gone.is_empty() => Err(RestoreError::NoArchive(format!(
+            "{} has only archives of forgotten databases. Say with --log-name which one: {}",
+            objects.url(),
+            gone.join(", ")
+        ))),
         (_, None) => Err(RestoreError::NoArchive(format!("{} has no archive: is it the object store of a Quire database?", objects.url()))),
         (1, Some((log, _))) => Ok(log),
         (_, Some(first)) => {
-            let line =
-                |(log, last): (String, std::time::Duration)| format!("\n  {log}, last written {}", shown(LogTime(last.as_micros() as u64)));
+            let line = |(log, last): (String, Duration)| format!("\n  {log}, last written {}", shown(LogTime(last.as_micros() as u64)));
             let logs = std::iter::once(first).chain(logs).map(line).collect();
             Err(RestoreError::Several { url: objects.url().to_string(), logs })
         }
@@ -283,6 +380,32 @@ fn check_time(target: RestoreTarget) -> Result<(), RestoreError> {
             Err(RestoreError::Unreachable(format!("{} is in the future", shown(to))))
         }
         _ => Ok(()),
+    }
+}
+
+/// Refuses a time after the archive's end: more may have been committed by then. The replay has led to `lsn`, of the time `at`.
+async fn check_reached(archive: &Archive, to: LogTime, lsn: Lsn, at: LogTime) -> Result<(), RestoreError> {
+    if at == to || archive.listing.changes.iter().any(|changes| changes.last > lsn) {
+        return Ok(());
+    }
+    loop {
+        // The heartbeat that follows a time of a moment ago is yet to be written.
+        let may_come = clock::wall() < Duration::from_micros(to.0) + heartbeats::SILENCE_MAX;
+        let known_until = match heartbeats::latest(&archive.objects, &archive.log).await? {
+            Some(heartbeat) if heartbeat.lsn <= lsn && heartbeat.trusted_time() >= to => return Ok(()),
+            Some(heartbeat) if heartbeat.lsn > lsn => at,
+            _ if may_come => {
+                clock::sleep(heartbeats::POLL).await;
+                continue;
+            }
+            Some(heartbeat) => heartbeat.trusted_time(),
+            None => at,
+        };
+        return Err(RestoreError::Unreachable(format!(
+            "it ends at {} with LSN {lsn}, before {}, and later commits may be missing. Without --to-time everything in it is restored",
+            shown(known_until),
+            shown(to)
+        )));
     }
 }
 

@@ -1,10 +1,12 @@
 //! Timelines: which log owns the objects, when several logs use one store: that of a database, and those that were restored from it.
 //!
 //! Each restored log has a number of its own there, its timeline, which is the upper half of its Raft terms. A segment's name has the term in
-//! which it was written, so it says by whom. A log removes only segments of its own, and none that another one was restored with. Of a log that
-//! is said to be gone for good, those who were restored from it remove the rest; should it live after all, it removes nothing any more.
+//! which it was written, so it says by whom. A log removes only segments of its own, and none that another one was restored with.
 //!
-//! Nothing of this is ever changed or removed, so that what was read may be kept.
+//! An operator *forgets* a log, which also removes its heartbeats. The log is *gone* for as long as it writes no new one. Some time after that
+//! the other logs remove its archive, and the segments that only it needed. A forgotten log that runs removes nothing itself.
+//!
+//! The records of the first log and of restored logs are never changed or removed, so they are read once.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
@@ -14,9 +16,9 @@ use quire_objects::{ObjectError, Objects, PutOutcome};
 use quire_proto::v1;
 use quire_types::{Lsn, SegmentId, SegmentMeta, TableId, Term, View};
 
-use super::{ArchiveError, encoding};
+use super::{ArchiveError, encoding, heartbeats};
 
-/// Names the first log that asked. Of those that began here without a restore, only it may take what no manifest names for its own.
+/// Names the log that began here without a restore. Released versions let further ones begin; those remove no orphans.
 const FIRST: &str = "quire/log";
 /// Below it, by number, who was restored.
 const RESTORED: &str = "quire/timelines";
@@ -54,7 +56,10 @@ impl Timeline {
 pub(crate) struct Timelines {
     first: Option<String>,
     restored: BTreeMap<Timeline, v1::RestoredLog>,
-    gone: BTreeSet<String>,
+    /// When each forgotten log was forgotten, by the store's clock.
+    forgotten: BTreeMap<String, Duration>,
+    /// Logs that have a heartbeat.
+    beating: BTreeSet<String>,
 }
 
 /// What a log may remove.
@@ -73,9 +78,9 @@ impl Rights {
         Timeline::of_key(key).is_some_and(|of| self.own.contains(&of)) && !self.pinned.contains(key)
     }
 
-    /// It may sweep nothing, whatever there is.
-    pub(crate) fn sweeps_nothing(&self) -> bool {
-        !self.owns_first && self.own.iter().all(|own| *own == Timeline::default())
+    /// Without the right to sweep what restored logs have not written.
+    pub(crate) fn without_first(self) -> Rights {
+        Rights { owns_first: false, ..self }
     }
 
     /// A segment that is in no manifest which this log knows.
@@ -88,36 +93,63 @@ impl Timelines {
     /// Reads what is new.
     pub(crate) async fn read(&mut self, objects: &Objects) -> Result<(), ArchiveError> {
         if self.first.is_none() {
-            self.first = read_first(objects).await?;
+            self.first = first(objects).await?;
         }
         for found in objects.list(RESTORED).await? {
             let number = last_part(&found.key).parse().ok().map(Timeline);
             let Some(number) = number.filter(|number| !self.restored.contains_key(number)) else { continue };
             self.restored.insert(number, encoding::read(objects, &found.key).await?);
         }
-        self.gone = objects.list(GONE).await?.iter().map(|found| last_part(&found.key).to_string()).collect();
+        self.forgotten = objects.list(GONE).await?.iter().map(|found| (last_part(&found.key).to_string(), found.modified)).collect();
+        if !self.forgotten.is_empty() {
+            self.beating = heartbeats::logs(objects).await?;
+        }
         Ok(())
     }
 
-    pub(crate) fn is_gone(&self, log: &str) -> bool {
-        self.gone.contains(log)
+    pub(crate) fn is_restored(&self, log: &str) -> bool {
+        self.restored.values().any(|restored| restored.log == log)
     }
 
-    /// What this log may remove.
-    pub(crate) fn rights(&self, log: &str) -> Rights {
+    /// Whether a log was forgotten, and has not run since.
+    pub(crate) fn is_gone(&self, log: &str) -> bool {
+        self.was_gone_by(log, Duration::MAX)
+    }
+
+    /// Whether a log was forgotten by this time, and has not run since.
+    fn was_gone_by(&self, log: &str, time: Duration) -> bool {
+        self.forgotten.get(log).is_some_and(|since| *since <= time) && !self.beating.contains(log)
+    }
+
+    /// Whether `log` may remove the archive of `other`. Only logs that were forgotten by the time `gone_by` count as gone.
+    pub(crate) fn may_remove_archive(&self, log: &str, other: &str, gone_by: Duration) -> bool {
+        !self.forgotten.contains_key(log) && self.was_gone_by(other, gone_by)
+    }
+
+    /// Whether a released version began this log beside the first one, and the log is not gone. The names of its segments look like the first
+    /// log's.
+    pub(crate) fn is_intruder(&self, log: &str, gone_by: Duration) -> bool {
+        self.first.as_deref() != Some(log) && !self.is_restored(log) && !self.was_gone_by(log, gone_by)
+    }
+
+    /// What this log may remove. Only logs that were forgotten by the time `gone_by` count as gone.
+    pub(crate) fn rights(&self, log: &str, gone_by: Duration) -> Rights {
         let mut rights = Rights::default();
-        if self.is_gone(log) {
+        if self.forgotten.contains_key(log) {
             return rights;
         }
+        let is_gone = |log: &str| self.was_gone_by(log, gone_by);
         // From log to log, as far back as they are gone.
         let mut next = Some(log);
         while let Some(name) = next {
             let restored = self.restored.iter().find(|(_, restored)| restored.log == name);
             rights.owns_first |= restored.is_none() && self.first.as_deref() == Some(name);
             rights.own.insert(restored.map_or(Timeline::default(), |(number, _)| *number));
-            next = restored.map(|(_, restored)| restored.parent.as_str()).filter(|parent| self.is_gone(parent));
+            next = restored.map(|(_, restored)| restored.parent.as_str()).filter(|parent| is_gone(parent));
         }
-        let others = self.restored.values().filter(|other| other.log != log && !self.is_gone(&other.log));
+        // A copy that is gone may have no heir.
+        rights.own.extend(self.restored.iter().filter(|(_, copy)| is_gone(&copy.log)).map(|(number, _)| *number));
+        let others = self.restored.values().filter(|other| other.log != log && !is_gone(&other.log));
         rights.pinned = others.flat_map(|other| other.segments.iter().map(key_of)).collect();
         rights
     }
@@ -160,7 +192,8 @@ fn key_of(name: &v1::SegmentName) -> String {
     SegmentMeta::object_key(TableId(name.table), SegmentId(name.segment), Term(name.term))
 }
 
-async fn read_first(objects: &Objects) -> Result<Option<String>, ArchiveError> {
+/// The log that began in the store without a restore.
+pub(crate) async fn first(objects: &Objects) -> Result<Option<String>, ArchiveError> {
     let length = match objects.head(FIRST).await {
         Ok(info) => info.bytes,
         Err(ObjectError::NotFound { .. }) => return Ok(None),
@@ -170,12 +203,10 @@ async fn read_first(objects: &Objects) -> Result<Option<String>, ArchiveError> {
     Ok(Some(String::from_utf8_lossy(&name).into_owned()))
 }
 
-/// Says that this log uses the store, if it is the first to say so. Who that was is read, whatever became of the put.
-pub(crate) async fn introduce(objects: &Objects, log: &str) -> Result<(), ArchiveError> {
-    if read_first(objects).await?.is_none() {
-        objects.put_if_absent(FIRST, Bytes::copy_from_slice(log.as_bytes())).await?;
-    }
-    Ok(())
+/// Makes this log the store's first, unless the store has one. Returns the first log, whichever that is.
+pub(crate) async fn claim(objects: &Objects, log: &str) -> Result<Option<String>, ArchiveError> {
+    objects.put_if_absent(FIRST, Bytes::copy_from_slice(log.as_bytes())).await?;
+    first(objects).await
 }
 
 /// Gives a log that is restored from the state `view` of another one its number. From then on nobody else removes the segments of that.
@@ -211,8 +242,25 @@ pub(crate) async fn has(objects: &Objects, log: &str, timeline: Timeline) -> Res
 
 /// Says that a log is gone for good.
 pub(crate) async fn forget(objects: &Objects, log: &str) -> Result<(), ArchiveError> {
-    objects.put_if_absent(&format!("{GONE}/{log}"), Bytes::from_static(b"gone for good\n")).await?;
+    let (key, heartbeats) = (format!("{GONE}/{log}"), heartbeats::keys(objects, log).await?);
+    if !heartbeats.is_empty() {
+        // The log may have run since it was last forgotten: the time until its objects are removed begins anew.
+        objects.delete(&key).await?;
+    }
+    objects.put_if_absent(&key, Bytes::from_static(b"gone for good\n")).await?;
+    for heartbeat in &heartbeats {
+        objects.delete(heartbeat).await?;
+    }
     Ok(())
+}
+
+/// Whether somebody has said that a log is gone for good.
+pub(crate) async fn is_forgotten(objects: &Objects, log: &str) -> Result<bool, ObjectError> {
+    match objects.head(&format!("{GONE}/{log}")).await {
+        Ok(_) => Ok(true),
+        Err(ObjectError::NotFound { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]
@@ -252,7 +300,7 @@ mod tests {
     async fn rights(objects: &Objects, log: &str) -> Rights {
         let mut timelines = Timelines::default();
         timelines.read(objects).await.unwrap();
-        timelines.rights(log)
+        timelines.rights(log, Duration::MAX)
     }
 
     #[tokio::test]
@@ -260,7 +308,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let objects = Objects::open(&format!("file://{}", dir.path().display())).unwrap();
         for log in ["a", "stranger"] {
-            introduce(&objects, log).await.unwrap();
+            assert_eq!(claim(&objects, log).await.unwrap().as_deref(), Some("a"));
         }
         let (a, stranger) = (rights(&objects, "a").await, rights(&objects, "stranger").await);
         assert!(a.may_remove(&key(1, 0)) && a.may_sweep(&key(1, 0)));
@@ -283,6 +331,18 @@ mod tests {
 
         forget(&objects, "b").await.unwrap();
         assert!(rights(&objects, "c").await.may_sweep(&key(1, 0)), "nobody else needs it");
-        assert!(!rights(&objects, "c").await.may_sweep(&key(3, 1)), "it does not come from b");
+        assert!(rights(&objects, "c").await.may_sweep(&key(3, 1)), "b has no heir");
+
+        let mut timelines = Timelines::default();
+        timelines.read(&objects).await.unwrap();
+        assert!(!timelines.rights("c", Duration::ZERO).may_sweep(&key(5, 0)), "a was forgotten only a moment ago");
+        assert!(timelines.may_remove_archive("c", "a", Duration::MAX) && !timelines.may_remove_archive("c", "a", Duration::ZERO));
+        assert!(timelines.is_intruder("stranger", Duration::MAX) && !timelines.is_intruder("c", Duration::MAX));
+
+        heartbeats::put(&objects, "a", quire_types::LogTime(1), Lsn(1)).await.unwrap();
+        assert!(!rights(&objects, "c").await.may_sweep(&key(5, 0)), "a has run since");
+        assert_eq!(rights(&objects, "a").await, Rights::default());
+        forget(&objects, "a").await.unwrap();
+        assert!(rights(&objects, "c").await.may_sweep(&key(5, 0)));
     }
 }

@@ -13,7 +13,7 @@ use quire_proto::v1;
 use quire_types::{LogTime, Lsn, Term};
 
 use super::names::Names;
-use super::{ArchiveError, encoding, queue, timelines};
+use super::{ArchiveError, encoding, queue};
 use crate::replica::Replica;
 use crate::space::Space;
 use crate::store::OrderedStore;
@@ -130,13 +130,7 @@ impl Uploader {
         };
         let leading = match leading {
             Some(leading) if leading.term == term => leading,
-            other => {
-                let begun = begin();
-                if let Err(error) = timelines::introduce(&self.objects, &begun.log).await {
-                    tracing::debug!(%error, "cannot tell the object store yet who uses it");
-                }
-                other.insert(begun)
-            }
+            other => other.insert(begin()),
         };
         match self.upload(leading).await {
             Ok(()) => {

@@ -6,9 +6,11 @@ use futures::{StreamExt, TryStreamExt};
 use quire_objects::{ObjectError, Objects};
 use quire_types::{LogTime, Lsn, PAGE_BYTES_MAX, SegmentMeta, TableId, View, page_checksum};
 
+use super::heartbeats::{self, Heartbeat};
 use super::names::{CheckpointName, Listing};
 use super::replay::{Nobody, Replay, RestoreTarget};
 use super::restore::{Archive, RestoreError, key_of, missing_segments};
+use super::timelines;
 
 /// Segments that are read at once.
 const SEGMENTS_AT_ONCE: usize = 4;
@@ -47,6 +49,8 @@ pub struct Verified {
     pub segments: usize,
     /// Their bytes.
     pub bytes: u64,
+    /// The database's last sign of life; released versions give none.
+    pub heartbeat: Option<Heartbeat>,
     /// A line for everything that is missing or not as it was written.
     pub problems: Vec<String>,
 }
@@ -54,7 +58,11 @@ pub struct Verified {
 /// Looks at the archive and the segments. An error says that it could not look.
 pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
     let Archive { objects, log, listing } = Archive::open(&options.object_store, options.log).await?;
+    let heartbeat = heartbeats::latest(&objects, &log).await?;
     let mut problems = vec![];
+    if heartbeat.is_some() && timelines::is_forgotten(&objects, &log).await? {
+        problems.push("the database has run since it was said to be gone for good: see docs/operating/wrong-store.md".to_string());
+    }
     let mut reached: Option<Stretch> = None;
     let (mut first, mut first_at) = (Lsn(u64::MAX), LogTime(0));
     for (from, to) in stretches(&listing) {
@@ -95,6 +103,7 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
         rows: view.tables.values().map(|rows| rows.row_count()).sum(),
         segments,
         bytes: view.tables.values().flat_map(|rows| rows.segments.iter()).map(|segment| segment.bytes).sum(),
+        heartbeat,
         problems,
     })
 }

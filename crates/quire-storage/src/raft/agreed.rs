@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quire_kit::clock;
 use quire_log::Level;
 use quire_types::{LogTime, Lsn, Term};
 
@@ -49,10 +48,5 @@ impl Agreed {
     /// How to write for Raft.
     pub(crate) fn form(&self) -> Form {
         Form::at(self.level())
-    }
-
-    /// The time for a new entry: this node's clock, unless an entry is ahead of it.
-    pub(crate) fn time(&self) -> LogTime {
-        LogTime(clock::wall().as_micros() as u64).max(self.terms().at)
     }
 }

@@ -137,6 +137,7 @@ mod tests {
             normal(5, Proposal::Raise { to: 2, version: "1.2.3".into() }),
             normal(6, Proposal::Archived { through: Lsn(77), gap: true }),
             normal(7, Proposal::Horizon(Horizon { lsn: Lsn(70), at: LogTime(5) })),
+            normal(8, Proposal::SetTime(LogTime(4))),
         ];
         entries.iter().cloned().for_each(check::<EntryOf<Group>>);
         check(vote);

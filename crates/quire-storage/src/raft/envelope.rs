@@ -98,6 +98,7 @@ impl Enveloped for EntryOf<Group> {
             EntryPayload::Normal(Proposal::Raise { to, version }) => Payload::Raise(v1::Raise { to: *to, version: version.clone() }),
             EntryPayload::Normal(Proposal::Archived { through, gap }) => Payload::Archived(v1::Archived { through: through.0, gap: *gap }),
             EntryPayload::Normal(Proposal::Horizon(horizon)) => Payload::Horizon((*horizon).into()),
+            EntryPayload::Normal(Proposal::SetTime(at)) => Payload::SetTimeUs(at.0),
         };
         let v1::RaftLogId { term, node, index } = self.log_id.to_message();
         v1::RaftEntry { term, node, index, payload: Some(payload) }
@@ -116,6 +117,7 @@ impl Enveloped for EntryOf<Group> {
             Payload::Raise(v1::Raise { to, version }) => EntryPayload::Normal(Proposal::Raise { to, version }),
             Payload::Archived(v1::Archived { through, gap }) => EntryPayload::Normal(Proposal::Archived { through: Lsn(through), gap }),
             Payload::Horizon(horizon) => EntryPayload::Normal(Proposal::Horizon(horizon.into())),
+            Payload::SetTimeUs(at) => EntryPayload::Normal(Proposal::SetTime(LogTime(at))),
         };
         let log_id = LogIdOf::<Group>::from_message(v1::RaftLogId { term: entry.term, node: entry.node, index: entry.index })?;
         Ok(openraft::Entry { log_id, payload })

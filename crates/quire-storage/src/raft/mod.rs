@@ -59,6 +59,8 @@ pub(crate) enum Proposal {
     Archived { through: Lsn, gap: bool },
     /// Earlier points are given up.
     Horizon(Horizon),
+    /// The log's time goes back, after a clock was ahead.
+    SetTime(LogTime),
 }
 
 /// The database can be read as of this LSN and later ones.
@@ -87,7 +89,7 @@ impl Proposal {
         match self {
             Proposal::Entry(bytes) => std::slice::from_ref(bytes),
             Proposal::Entries(entries) | Proposal::Timed { entries, .. } => entries,
-            Proposal::Name(_) | Proposal::Raise { .. } | Proposal::Archived { .. } | Proposal::Horizon(_) => &[],
+            Proposal::Name(_) | Proposal::Raise { .. } | Proposal::Archived { .. } | Proposal::Horizon(_) | Proposal::SetTime(_) => &[],
         }
     }
 
@@ -96,7 +98,7 @@ impl Proposal {
         match self {
             Proposal::Entry(bytes) => std::slice::from_mut(bytes),
             Proposal::Entries(entries) | Proposal::Timed { entries, .. } => entries,
-            Proposal::Name(_) | Proposal::Raise { .. } | Proposal::Archived { .. } | Proposal::Horizon(_) => &mut [],
+            Proposal::Name(_) | Proposal::Raise { .. } | Proposal::Archived { .. } | Proposal::Horizon(_) | Proposal::SetTime(_) => &mut [],
         }
     }
 }
@@ -108,6 +110,7 @@ impl fmt::Display for Proposal {
             Proposal::Raise { to, .. } => write!(f, "level {to}"),
             Proposal::Archived { through, .. } => write!(f, "archived through {through}"),
             Proposal::Horizon(horizon) => write!(f, "horizon {}", horizon.lsn),
+            Proposal::SetTime(at) => write!(f, "time {}", at.0),
             Proposal::Entry(_) | Proposal::Entries(_) | Proposal::Timed { .. } => {
                 let entries = self.parts();
                 write!(f, "{} entries of {} bytes", entries.len(), entries.iter().map(Bytes::len).sum::<usize>())

@@ -24,8 +24,10 @@ use tonic::Status;
 use super::Raft;
 use super::cluster::Cluster;
 use super::peer_connections::Reach;
+use crate::archive::identity::Role;
 use crate::rpc::members;
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
+use crate::store_watch::StoreCheck;
 
 pub(super) const MEMBER: &[u8] = b"member";
 /// Marks a member of a group that was restored on another node: it forms no group of its own, also when it starts again before it has anything.
@@ -34,6 +36,9 @@ const JOINED: &[u8] = b"joined";
 const INVITED: &[u8] = b"invited";
 /// For a leader to take note.
 const TELL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The founder of a group waits so long for the others, which ask for its claim at least twice a second.
+const MEMBERS_WAIT: Duration = Duration::from_secs(1);
+const MEMBERS_POLL: Duration = Duration::from_millis(20);
 
 /// What a node may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,9 +201,42 @@ pub(crate) struct Joining {
     pub(crate) cluster: Cluster,
     /// The node was in the group, and has lost its log since.
     pub(crate) had_log: bool,
+    pub(crate) store_check: Arc<StoreCheck>,
 }
 
 impl Joining {
+    /// Whether this node is the one that forms a new group.
+    pub(crate) fn is_founder(&self) -> bool {
+        self.peers.keys().next() == Some(&self.node)
+    }
+
+    /// Waits a short time for the others to find the founder's claim and become members: an election without them is a wasted one.
+    pub(crate) async fn await_members(&self) {
+        let mut known = self.peers.iter().map(|(id, address)| (id.0, address.clone())).collect();
+        let began = clock::now();
+        while clock::since(began) < MEMBERS_WAIT && self.ask(&mut known).await.0.iter().any(|answer| answer.is_joining) {
+            clock::sleep(MEMBERS_POLL).await;
+        }
+    }
+
+    /// Whether the object store lets this node follow the advice. A new group needs the founder's claim in the store of each member; a node
+    /// joins an existing log unless the store is found to be a wrong one.
+    async fn store_allows(&self, advice: Advice, answers: &[v1::StatusReply]) -> bool {
+        if advice == Advice::Wait {
+            return true;
+        }
+        let named = answers.iter().map(|answer| answer.log_id.as_str()).find(|log| !log.is_empty());
+        let checked = answers.iter().find_map(|answer| {
+            let log = answer.store_log_id.as_deref().filter(|log| !log.is_empty() && named.is_none_or(|named| named == *log))?;
+            Some((log, Role::Joining { others_use: &answer.object_store }))
+        });
+        match (named, checked) {
+            (Some(log), checked) => self.store_check.may_join(log, checked.map_or(Role::Follower, |(_, role)| role)).await,
+            (None, Some((log, role))) => self.store_check.check(log, role).await,
+            (None, None) => advice == Advice::Form && self.is_founder() && self.store_check.claim().await.is_some(),
+        }
+    }
+
     /// What the others say that are known, and whom they know.
     async fn ask(&self, known: &mut BTreeMap<u64, String>) -> (Vec<v1::StatusReply>, usize) {
         let others: Vec<String> = known.iter().filter(|(id, _)| **id != self.node.0).map(|(_, address)| address.clone()).collect();
@@ -248,6 +286,8 @@ pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: 
             // Restored each by itself. With this one's vote either could lead, and the other's commits would be lost.
             _ => Advice::Wait,
         };
+        let is_new = matches!(standing, Standing::Unknown | Standing::Outside);
+        let advice = if is_new && !joining.store_allows(advice, &answers).await { Advice::Wait } else { advice };
         match (standing, advice) {
             // Only a log that was just restored has a name and no entries.
             (Standing::Unknown, Advice::Form) => gate.become_member(!logs.is_empty()).await?,

@@ -250,6 +250,10 @@ impl StateMachine {
                 self.give_up_before(horizon, batch);
                 vec![]
             }
+            EntryPayload::Normal(Proposal::SetTime(at)) => {
+                self.applied.at = at;
+                vec![]
+            }
             EntryPayload::Normal(Proposal::Entry(bytes)) => self.decide_all(vec![bytes], LogTime(0), batch)?,
             EntryPayload::Normal(Proposal::Entries(entries)) => self.decide_all(entries, LogTime(0), batch)?,
             EntryPayload::Normal(Proposal::Timed { at, entries }) => self.decide_all(entries, at, batch)?,

@@ -18,6 +18,7 @@ use crate::replica::Replica;
 use crate::report::Sizes;
 use crate::rpc::holds::Holds;
 use crate::space::Space;
+use crate::store_watch::StoreCheck;
 
 /// Administration.
 #[derive(Clone)]
@@ -25,6 +26,7 @@ pub(crate) struct AdminService {
     pub(crate) replica: Arc<Replica>,
     /// The object store's URL, without secrets.
     pub(crate) object_store: String,
+    pub(crate) store_check: Arc<StoreCheck>,
     /// Room on the disk of its log.
     pub(crate) space: Arc<Space>,
     /// How far the archive is.
@@ -79,6 +81,8 @@ impl v1::admin_server::Admin for AdminService {
             has_room: Some(self.space.check().is_ok()),
             is_joining: !self.gate.is_member(),
             is_changing: metrics.membership_config.get_joint_config().len() > 1,
+            store_log_id: Some(self.store_check.identity.checked_log().unwrap_or_default()),
+            is_forgotten: self.store_check.identity.is_forgotten(),
         }))
     }
 

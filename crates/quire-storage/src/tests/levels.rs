@@ -93,15 +93,15 @@ async fn an_entry_of_a_later_version_is_never_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_never_goes_back() {
+async fn a_commit_never_sets_the_time_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Machine::open(dir.path());
     let ahead = clock::wall().as_micros() as u64 + 3_600_000_000;
     let at = |at, txn| Proposal::Timed { at: LogTime(at), entries: vec![encoded(create(txn))] };
     node.apply(vec![raise(2), at(ahead, 1), at(5, 2)]).await.unwrap();
-    assert_eq!(node.published.agreed().time(), LogTime(ahead), "the next entry's");
+    assert_eq!(node.published.agreed().terms().at, LogTime(ahead));
     let (_, again) = Machine::load(node.store.clone()).unwrap();
-    assert_eq!((again.agreed().time(), again.agreed().level()), (LogTime(ahead), Level(2)));
+    assert_eq!((again.agreed().terms().at, again.agreed().level()), (LogTime(ahead), Level(2)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +129,7 @@ async fn a_snapshot_brings_level_time_and_name() {
         to.machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
         assert_eq!(to.published.view().as_ref(), from.published.view().as_ref());
         assert_eq!((to.published.log_name().as_deref(), to.published.agreed().level()), (Some("kept"), Level(level)));
-        assert_eq!(to.published.agreed().time() == ahead, level == 2);
+        assert_eq!(to.published.agreed().terms().at == ahead, level == 2);
     }
 }
 

@@ -1,0 +1,32 @@
+//! A switch that refuses puts and deletes, for a caller that does not know yet whether it may write to a store.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::error::ObjectError;
+
+/// Open by default. Clones share the state.
+#[derive(Clone, Debug, Default)]
+pub struct WriteLock(Arc<Mutex<Option<ObjectError>>>);
+
+impl WriteLock {
+    /// A lock behind which puts and deletes fail with this error.
+    pub fn closed(error: ObjectError) -> WriteLock {
+        WriteLock(Arc::new(Mutex::new(Some(error))))
+    }
+
+    /// From now on puts and deletes fail with this error.
+    pub fn close(&self, error: ObjectError) {
+        *self.0.lock() = Some(error);
+    }
+
+    /// From now on puts and deletes reach the store.
+    pub fn open(&self) {
+        *self.0.lock() = None;
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ObjectError> {
+        self.0.lock().clone().map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,249 @@
+//! Whether an object store is the one of this node's database.
+//!
+//! A store names the logs that may use it: the first one in `quire/log`, restored ones in `quire/timelines`. A new group claims `quire/log`
+//! before it forms, and takes the log's name from that claim. Every node looks for its log's name at each start and before it joins a
+//! group, and writes or deletes nothing in the store until it has found the name.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use quire_kit::{random, task};
+use quire_objects::{ObjectError, Objects, WriteLock};
+use quire_types::View;
+
+use super::ArchiveError;
+use super::names::Names;
+use super::restore::key_of;
+use super::timelines::{self, Timeline, Timelines};
+use crate::replica::Published;
+use crate::store::{Family, OrderedStore, StoreFailure, Write};
+
+/// In the family `meta`: the name of the log, a space, and the URL of the store that had the name at the last check.
+const LAST_CHECK: &[u8] = b"store";
+
+/// One node's check of its object store.
+pub(crate) struct Identity {
+    /// Not guarded: the claim is written before the check has passed.
+    objects: Objects,
+    store: Arc<dyn OrderedStore>,
+    published: Arc<Published>,
+    write_lock: WriteLock,
+    /// The log that the store is known to belong to.
+    checked: Mutex<Option<String>>,
+    is_forgotten: AtomicBool,
+}
+
+/// Why a check has not passed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CheckError {
+    /// The node must not run with this store. The text says what to do.
+    #[error("{0}")]
+    WrongStore(String),
+    /// The store had the log's name at this URL, and now has no name at all: a file system that is not mounted, most likely.
+    #[error("the object store has lost quire/log")]
+    Emptied,
+    /// The log is of a version that did not claim its store, and the leader has not made up for that yet.
+    #[error("the leader has not claimed the object store yet")]
+    Unclaimed,
+    /// The store does not answer. Try again.
+    #[error(transparent)]
+    Unanswered(#[from] ArchiveError),
+}
+
+impl From<ObjectError> for CheckError {
+    fn from(error: ObjectError) -> CheckError {
+        CheckError::Unanswered(error.into())
+    }
+}
+
+impl From<StoreFailure> for CheckError {
+    fn from(error: StoreFailure) -> CheckError {
+        CheckError::Unanswered(error.into())
+    }
+}
+
+/// What the caller of a check knows of the log's group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Role<'a> {
+    /// This node leads, and so may claim a store for a log that has none.
+    Leader,
+    /// This node does not lead.
+    Follower,
+    /// This node is about to join, and another node has found the log's name in the store with this URL.
+    Joining { others_use: &'a str },
+}
+
+impl Identity {
+    pub(crate) fn new(objects: Objects, store: Arc<dyn OrderedStore>, published: Arc<Published>) -> Identity {
+        let write_lock = WriteLock::closed(unchecked(&objects));
+        Identity { objects, store, published, write_lock, checked: Mutex::default(), is_forgotten: AtomicBool::new(false) }
+    }
+
+    /// The store for all other parts of the node: puts and deletes fail until a check has passed.
+    pub(crate) fn guarded_objects(&self) -> Objects {
+        self.objects.behind(self.write_lock.clone())
+    }
+
+    /// The log that the store is known to belong to.
+    pub(crate) fn checked_log(&self) -> Option<String> {
+        self.checked.lock().clone()
+    }
+
+    /// Whether an operator has said that this node's log is gone for good.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.is_forgotten.load(Ordering::Relaxed)
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_forgotten(&self, is_forgotten: bool) -> bool {
+        self.is_forgotten.swap(is_forgotten, Ordering::Relaxed)
+    }
+
+    /// Claims the store for a new log, and returns the log's name. A second call, also after a restart, returns the same name.
+    pub(crate) async fn claim(&self) -> Result<String, CheckError> {
+        if let Some(log) = self.checked_log() {
+            return Ok(log);
+        }
+        let log = self.last_check()?.map_or_else(|| format!("{:032x}", random::u128()), |(log, _)| log);
+        let mut owner = timelines::first(&self.objects).await?;
+        if owner.is_none() {
+            // The first released version wrote segments and no name.
+            if !self.objects.list("segments").await?.is_empty() || !Names::logs(&self.objects).await?.is_empty() {
+                return Err(self.taken("another database"));
+            }
+            // Durable first: after a crash the node must recognize its own claim.
+            self.record(&log, "").await?;
+            owner = timelines::claim(&self.objects, &log).await?;
+        }
+        match owner {
+            Some(owner) if owner == log => {
+                self.pass(&log).await?;
+                tracing::info!(log, objects = self.objects.url(), "a new, empty database begins in the object store");
+                Ok(log)
+            }
+            Some(owner) => Err(self.taken(&format!("the database with the log {owner}"))),
+            None => Err(CheckError::Unclaimed),
+        }
+    }
+
+    /// Checks that the store belongs to the log. From then on the node may write there.
+    pub(crate) async fn check(&self, log: &str, role: Role<'_>) -> Result<(), CheckError> {
+        if self.checked_log().as_deref() == Some(log) {
+            return Ok(());
+        }
+        if self.checked.lock().take().is_some() {
+            self.write_lock.close(unchecked(&self.objects));
+        }
+        let result = self.look_for(log, role).await;
+        if let Err(error) = &result {
+            // A writer is told the store's own error, since that may name wrong credentials.
+            self.write_lock.close(match error {
+                CheckError::Unanswered(ArchiveError::Objects(error)) => error.clone(),
+                _ => unchecked(&self.objects),
+            });
+            // Another check may have passed meanwhile.
+            if self.checked_log().as_deref() == Some(log) {
+                self.write_lock.open();
+            }
+        }
+        result
+    }
+
+    async fn look_for(&self, log: &str, role: Role<'_>) -> Result<(), CheckError> {
+        // Before the store is read: whatever the log has stored by now is there by then.
+        let (view, terms) = (self.published.view(), self.published.agreed().terms());
+        let first = timelines::first(&self.objects).await?;
+        if first.as_deref() == Some(log) || self.names_as_restored(log).await? {
+            return self.pass(log).await;
+        }
+        let last_url = self.last_check()?.filter(|(checked, _)| checked == log).map(|(_, url)| url);
+        if self.has_data_of(log, &view).await? {
+            return self.adopt(log).await;
+        }
+        if let Some(owner) = first {
+            return Err(self.mismatch(log, &format!("belongs to the database with the log {owner}"), last_url, role));
+        }
+        if last_url.as_deref() == Some(self.objects.url()) {
+            return Err(CheckError::Emptied);
+        }
+        let has_segments = view.tables.values().any(|rows| !rows.segments.is_empty());
+        let has_stored = has_segments || terms.archived > terms.gap || Timeline::of(terms.term) != Timeline::default();
+        match role {
+            Role::Leader if !has_stored && last_url.is_none() => self.adopt(log).await,
+            Role::Follower if !has_stored && last_url.is_none() => Err(CheckError::Unclaimed),
+            Role::Leader | Role::Follower | Role::Joining { .. } => Err(self.mismatch(log, "holds no database", last_url, role)),
+        }
+    }
+
+    async fn names_as_restored(&self, log: &str) -> Result<bool, ArchiveError> {
+        let mut timelines = Timelines::default();
+        timelines.read(&self.objects).await?;
+        Ok(timelines.is_restored(log))
+    }
+
+    /// Released versions used a store without its naming them. Their archive or their segments show which store that is.
+    async fn has_data_of(&self, log: &str, view: &View) -> Result<bool, ObjectError> {
+        let listing = Names::of(log).list(&self.objects).await?;
+        if !listing.changes.is_empty() || !listing.checkpoints.is_empty() {
+            return Ok(true);
+        }
+        let named: HashSet<String> = view.tables.values().flat_map(|rows| rows.segments.iter()).map(|segment| key_of(segment)).collect();
+        Ok(!named.is_empty() && self.objects.list("segments").await?.iter().any(|object| named.contains(&object.key)))
+    }
+
+    /// Takes the store of a released version's log as it is.
+    async fn adopt(&self, log: &str) -> Result<(), CheckError> {
+        if let Some(other) = timelines::claim(&self.objects, log).await?.filter(|first| first != log) {
+            tracing::warn!(other, objects = self.objects.url(), "two databases share one object store: neither removes orphans there");
+        }
+        self.pass(log).await
+    }
+
+    async fn pass(&self, log: &str) -> Result<(), CheckError> {
+        self.record(log, self.objects.url()).await?;
+        *self.checked.lock() = Some(log.to_string());
+        self.write_lock.open();
+        Ok(())
+    }
+
+    /// The log and the URL of the last check that passed. The URL is empty for a claim whose outcome is unknown.
+    fn last_check(&self) -> Result<Option<(String, String)>, StoreFailure> {
+        let Some(bytes) = self.store.get(Family::Meta, LAST_CHECK)? else { return Ok(None) };
+        Ok(String::from_utf8_lossy(&bytes).split_once(' ').map(|(log, url)| (log.to_string(), url.to_string())))
+    }
+
+    async fn record(&self, log: &str, url: &str) -> Result<(), StoreFailure> {
+        if self.last_check()?.is_some_and(|last| last.0 == log && last.1 == url) {
+            return Ok(());
+        }
+        let (store, write) = (self.store.clone(), Write::Put(Family::Meta, LAST_CHECK.to_vec(), format!("{log} {url}").into()));
+        task::blocking(move || store.write(vec![write]).and_then(|()| store.sync())).await
+    }
+
+    fn taken(&self, owner: &str) -> CheckError {
+        CheckError::WrongStore(format!(
+            "{} belongs to {owner}, and the data directories are empty. If that database has lost its disks, bring it back with `quire restore` \
+             (docs/operating/backup.md). A new database needs a prefix of its own (docs/operating/wrong-store.md)",
+            self.objects.url()
+        ))
+    }
+
+    fn mismatch(&self, log: &str, found: &str, last_url: Option<String>, role: Role<'_>) -> CheckError {
+        let hint = match (role, last_url.filter(|url| !url.is_empty())) {
+            (Role::Joining { others_use }, _) => format!(" Another node of the group uses {others_use}."),
+            (_, Some(url)) => format!(" This node last used {url}."),
+            (_, None) => String::new(),
+        };
+        CheckError::WrongStore(format!(
+            "{} {found}, and this node is of the database with the log {log}.{hint} Correct --object-store, or the store's endpoint \
+             (docs/operating/wrong-store.md)",
+            self.objects.url()
+        ))
+    }
+}
+
+fn unchecked(objects: &Objects) -> ObjectError {
+    ObjectError::Unavailable { reason: format!("this node has not found its database in {} yet", objects.url()) }
+}
