@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, TableConstraint,
+    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
+    TableConstraint,
 };
 use quire_types::{
     CatalogChange, ColumnId, ConstraintKind, Generated, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
@@ -182,8 +183,12 @@ impl StatementContext {
             AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
                 self.drop_constraint(alteration, &name, if_exists, is_cascade(drop_behavior), transaction)?;
             }
-            // Nobody subscribes to changes.
-            AlterTableOperation::ReplicaIdentity { .. } => {}
+            // Every table has this identity.
+            AlterTableOperation::ReplicaIdentity { identity: ReplicaIdentity::Default } => {}
+            AlterTableOperation::ReplicaIdentity { identity } => {
+                return Err(SqlError::unsupported(format!("REPLICA IDENTITY {identity}"))
+                    .with_hint("Only logical replication reads the identity, and Quire has none yet. Leave the statement out."));
+            }
             AlterTableOperation::DisableTrigger { name } => {
                 self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
             }

@@ -12,6 +12,7 @@ use crate::ddl::table_builder::deferrable;
 use crate::dml::response::Response;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
+use crate::postgres::storage_parameters::{self, Owner};
 use crate::syntax::alter_table::{FurtherAction, FurtherAlteration, PlaceChange};
 use crate::syntax::exclusions::ExcludingTable;
 use crate::syntax::identifiers::fold;
@@ -72,6 +73,7 @@ impl StatementContext {
         match action {
             FurtherAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
             FurtherAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
+            FurtherAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
             FurtherAction::Exclude(exclusion) => alteration.builder.exclude(exclusion),
             FurtherAction::SetSchema(schema) => self.set_schema(alteration, schema, transaction),
             FurtherAction::ClusterOn(index) => {

@@ -11,6 +11,7 @@ use crate::ddl::index_forms::type_of;
 use crate::names::dependencies::described;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
+use crate::syntax::collations;
 use crate::syntax::identifiers::fold;
 use crate::syntax::type_names::{domain_of, sql_type};
 use crate::syntax::user_types::AttributeAction;
@@ -27,6 +28,7 @@ pub(super) fn declared(given: &[UserDefinedTypeCompositeAttributeDef]) -> Result
         if attributes.iter().any(|known| known.name == name) {
             return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
         }
+        one.collation.iter().try_for_each(collations::check)?;
         attributes.push(attribute(name, &one.data_type)?);
     }
     Ok(attributes)

@@ -17,7 +17,7 @@ use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::{GrantStatement, Granted, GrantedOn, RoleName};
 use crate::syntax::identifiers::{fold, missing_relation, not_a};
-use crate::syntax::routines::RoutineName;
+use crate::syntax::routines::{RoutineKind, RoutineName};
 use crate::transaction::state::Transaction;
 
 /// What happens to a list of grants.
@@ -230,9 +230,11 @@ impl StatementContext {
                 };
                 names.iter().map(routine).collect()
             }
-            GrantedOn::All(ObjectKind::Function, schemas) => {
+            GrantedOn::AllRoutines(kind, schemas) => {
                 let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
                 let functions = catalog.functions.0.values().filter(|function| schemas.contains(&function.schema));
+                let functions = functions
+                    .filter(|function| *kind == RoutineKind::Routine || function.is_procedure() == (*kind == RoutineKind::Procedure));
                 Ok(functions.map(|function| RightsTarget::Function(function.id)).collect())
             }
             GrantedOn::All(kind, schemas) => {

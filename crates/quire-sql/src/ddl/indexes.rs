@@ -13,7 +13,7 @@ use crate::base::builtin::BLOOM;
 use crate::ddl::alter_table::{ForeignKeyOf, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::index_forms::{has_class, no_class};
-use crate::ddl::index_options::{checked_options, index_options};
+use crate::ddl::index_options::{index_options, named_values};
 use crate::ddl::partitions::check_not_inherited;
 use crate::ddl::table_builder::{TableBuilder, constraint_exists};
 use crate::dml::exclusions::check_operators;
@@ -24,6 +24,7 @@ use crate::names::resolver::{Relation, Resolver};
 use crate::pg_catalog::indexes::is_call;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
+use crate::postgres::storage_parameters::{self, Owner};
 use crate::syntax::collations;
 use crate::syntax::exclusions::Exclusion;
 use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
@@ -219,7 +220,8 @@ fn change_options(
     let mut def = table.clone();
     let constraint = &mut def.constraints[ordinal as usize];
     let method = constraint.kind.index_form().map_or(IndexMethod::Btree, |form| form.method);
-    let set = checked_options(method, set.iter().map(|(name, value)| (fold(name), value.clone().unwrap_or_else(|| "true".into()))))?;
+    let set = named_values(set);
+    storage_parameters::check(Owner::Index(method), &set)?;
     let (false, ConstraintKind::Index { columns, unique, form }) = (constraint.is_constraint(), &constraint.kind) else { return Ok(()) };
     let mut form = form.as_deref().cloned().unwrap_or_else(|| IndexForm::over(columns));
     form.options.retain(|(name, _)| !set.iter().any(|(new, _)| new == name) && !reset.iter().any(|gone| fold(gone) == *name));
@@ -266,9 +268,6 @@ fn is_served(form: &IndexForm, table: &TableDef) -> bool {
 
 /// The index that a statement describes.
 fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexForm, SqlError> {
-    if !create.index_options.is_empty() || !create.alter_options.is_empty() {
-        return Err(SqlError::syntax("syntax error in CREATE INDEX"));
-    }
     let method = match &create.using {
         None => "btree".to_string(),
         Some(IndexType::Custom(name)) => fold(name),

@@ -7,7 +7,7 @@ use crate::SqlError;
 use crate::ddl::partitions::{check_parent, check_permanence};
 use crate::ddl::table_builder::TableBuilder;
 use crate::names::inherited::kind_in;
-use crate::syntax::tokens_ddl::INHERITED;
+use crate::syntax::tokens_ddl::UNTYPED;
 use crate::syntax::type_names::{domain_of, sql_type};
 
 impl TableBuilder<'_> {
@@ -44,7 +44,7 @@ impl TableBuilder<'_> {
             return Ok(None);
         }
         let (id, inherited) = (own.id, own.clone());
-        if column.data_type != INHERITED {
+        if column.data_type != UNTYPED {
             let said = ColumnDef { domain: domain_of(&column.data_type), ..ColumnDef::new(id, name, sql_type(&column.data_type)?) };
             check_same_type(&said, &inherited)?;
             self.notices.push(format!("merging column \"{name}\" with inherited definition"));

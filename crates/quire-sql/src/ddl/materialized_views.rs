@@ -29,9 +29,6 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         const WHAT: &str = "CREATE MATERIALIZED VIEW";
-        if create.or_replace || create.temporary {
-            return Err(SqlError::syntax("syntax error at or near \"MATERIALIZED\""));
-        }
         let path = self.search_path();
         let (schema, name) = split(&create.name)?;
         let schema = self.resolver(transaction, &path).target_schema(schema.as_deref())?.id;

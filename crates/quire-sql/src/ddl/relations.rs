@@ -51,6 +51,9 @@ impl StatementContext {
             }
             other => resolver.target_schema(other)?,
         };
+        if create.on_commit.is_some() && schema.id != TEMP_SCHEMA {
+            return Err(SqlError::new("42P16", "ON COMMIT can only be used on temporary tables"));
+        }
         if transaction.catalog().name_taken(schema.id, &name) {
             if create.if_not_exists {
                 self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
@@ -75,7 +78,7 @@ impl StatementContext {
         }
         check_references(&new.def, transaction.catalog())?;
         self.check_expressions(&new.def).await?;
-        if let (TEMP_SCHEMA, Some(on_commit)) = (schema.id, create.on_commit) {
+        if let Some(on_commit) = create.on_commit {
             transaction.on_commit(new.def.id, on_commit);
         }
         for sequence in new.sequences {
@@ -119,7 +122,7 @@ impl StatementContext {
         let Some(source) = create.query else { return Err(SqlError::internal("CREATE TABLE AS without a query")) };
         let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
         let (table, rows) = self.table_of_query(Statement::Query(source), &names, schema, name, TABLE_AS, transaction).await?;
-        if let (TEMP_SCHEMA, Some(on_commit)) = (schema, create.on_commit) {
+        if let Some(on_commit) = create.on_commit {
             transaction.on_commit(table.id, on_commit);
         }
         Ok(Response::Complete(format!("SELECT {rows}")))
@@ -136,6 +139,9 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(Arc<TableDef>, u64), SqlError> {
         let query = query::plan(&self.context, source).await?;
+        if names.len() > query.columns.len() {
+            return Err(SqlError::syntax("too many column names were specified"));
+        }
         let mut columns = Vec::with_capacity(query.columns.len());
         for (i, column) in query.columns.iter().enumerate() {
             let name = names.get(i).unwrap_or(&column.name).clone();
@@ -178,6 +184,9 @@ impl StatementContext {
         check_row_type(catalog, schema.id, &name)?;
         let options = views::created_with(&create.options)?;
         let planned = query::plan(&self.context, statement.clone()).await?;
+        if create.columns.len() > planned.columns.len() {
+            return Err(SqlError::syntax("CREATE VIEW specifies more column names than columns"));
+        }
         let mut columns = vec![];
         for (i, column) in planned.columns.iter().enumerate() {
             let name = create.columns.get(i).map_or_else(|| column.name.clone(), |c| fold(&c.name));

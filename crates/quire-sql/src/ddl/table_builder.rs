@@ -27,8 +27,8 @@ use crate::syntax::index_names::form_columns;
 use crate::syntax::mentioned_columns::mentioned_columns;
 use crate::syntax::sequence_options::{SequenceOptions, serial_type};
 use crate::syntax::storage_clauses::key_and_included;
-use crate::syntax::tokens_like;
 use crate::syntax::type_names::{domain_of, is_array_of_domain, second_digits, sql_type};
+use crate::syntax::{tokens_like, tokens_sequence};
 
 /// Bytes of a name that is made here, as in Postgres.
 const NAME_BYTES_MAX: usize = 63;
@@ -45,11 +45,6 @@ pub(crate) struct NewTable {
 
 /// CREATE TABLE (name, columns, constraints); not CREATE TABLE AS.
 pub(crate) fn create_table(create: &CreateTable, schema: SchemaId, name: String, resolver: &Resolver<'_>) -> Result<NewTable, SqlError> {
-    for (given, what) in [(create.like.is_some(), "this form of LIKE")] {
-        if given {
-            return Err(SqlError::unsupported(what));
-        }
-    }
     let mut builder = TableBuilder::new(schema, name, resolver);
     builder.below(create)?;
     for column in &create.columns {
@@ -213,6 +208,12 @@ impl<'a> TableBuilder<'a> {
                 ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                     let options = SequenceOptions::of_ast(sequence_options.as_deref().unwrap_or_default())?;
                     self.identity(id, matches!(generated_as, GeneratedAs::Always), options)?;
+                    if let Some(name) = option.name.as_ref().and_then(tokens_sequence::sequence_name) {
+                        if self.is_relation(name) || self.sequences.iter().rev().skip(1).any(|other| other.name == name) {
+                            return Err(relation_exists(name));
+                        }
+                        self.name_sequence(id, name.to_string());
+                    }
                 }
                 other => return Err(SqlError::unsupported(format!("column \"{name}\": {other}"))),
             }

@@ -11,6 +11,7 @@ use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, V
 
 use crate::SqlError;
 use crate::ddl::alter_table::check_free;
+use crate::ddl::index_options::named_values;
 use crate::dml::response::Response;
 use crate::names::resolver::Relation;
 use crate::names::updatable_views::PlainView;
@@ -207,8 +208,9 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<FurtherAction>) {
             operations.push(AlterTableOperation::RenameColumn { old_column_name: column.clone(), new_column_name: to.clone() });
         }
         ViewAction::SetSchema(schema) => further.push(FurtherAction::SetSchema(schema.clone())),
-        // Storage has no parameters.
-        ViewAction::Set(_) | ViewAction::Reset(_) => {}
+        ViewAction::Set(given) => further.push(FurtherAction::Parameters(named_values(given))),
+        // No storage parameter is kept.
+        ViewAction::Reset(_) => {}
     }
     let known = AlterTable {
         name: alter.view.clone(),

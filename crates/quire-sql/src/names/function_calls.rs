@@ -15,6 +15,7 @@ use crate::SqlError;
 use crate::names::functions::{Given, choose, takes};
 use crate::names::resolver::Resolver;
 use crate::postgres::builtin_functions;
+use crate::syntax::aggregates;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::function_forms::VARIADIC_MARK;
 use crate::syntax::identifiers::{fold, split};
@@ -46,6 +47,9 @@ fn resolve_within(call: &mut Function, resolver: &Resolver<'_>, defaults: usize)
         }
     }
     let Some(function) = meant(&name, &call.args, resolver)? else { return no_procedure(call, resolver) };
+    if !matches!(function.kind, FunctionKind::Aggregate(_)) {
+        aggregates::refuse_clauses(call, &function.name)?;
+    }
     if let FunctionArguments::List(list) = &mut call.args {
         let given = list.args.len();
         put_in_place(&function, &mut list.args)?;

@@ -19,7 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::postgres::oids::schema_name;
 use crate::syntax::bound_parameters;
 use crate::syntax::modifying_ctes::changes_within;
-use crate::syntax::parse::{self, Parsed};
+use crate::syntax::parse::{self, Parsed, TextSource};
 use crate::syntax::pg_statement::Command;
 use crate::{SqlError, values};
 
@@ -41,7 +41,7 @@ impl StatementContext {
             FunctionBody::Text(sql) => (sql, None),
             FunctionBody::Parsed { sql, reads } => (sql, Some(reads)),
         };
-        let mut parsed = parse::split(&Arc::<str>::from(sql.as_str()).into())?;
+        let mut parsed = parse::split_from(&Arc::<str>::from(sql.as_str()).into(), TextSource::Stored)?;
         let (path, catalog) = (self.search_path(), self.cell.catalog());
         let resolver = Resolver { catalog: &catalog, search_path: &path };
         for parsed in &mut parsed {
@@ -58,7 +58,7 @@ impl StatementContext {
     /// The text of a body whose names mean for ever what they mean now, and the relations that it reads.
     pub(crate) fn lasting_body(&self, sql: &str, catalog: &Catalog) -> Result<(String, Vec<ViewRead>), SqlError> {
         let (mut texts, mut reads) = (vec![], vec![]);
-        for statement in parse::parse(sql).map_err(SqlError::without_place)? {
+        for statement in parse::parse_from(sql, TextSource::User).map_err(SqlError::without_place)? {
             let mut statement = self.resolve_to_keep(statement).map_err(SqlError::without_place)?;
             self.qualify_target(&mut statement, catalog)?;
             for read in view_references::reads(&statement, catalog) {
@@ -91,6 +91,10 @@ impl StatementContext {
         let polymorphic = function.types().any(is_polymorphic);
         if function.language != "sql" || polymorphic || matches!(function.kind, FunctionKind::Aggregate(_)) {
             return Ok(());
+        }
+        if let FunctionBody::Text(sql) = &function.body {
+            // `statements_of` reads the body as a stored one, and so refuses fewer clauses.
+            parse::split(&Arc::<str>::from(sql.as_str()).into()).map_err(SqlError::without_place)?;
         }
         let types: Vec<WireType> = function.given().map(|argument| WireType::of(value_type(argument.ty))).collect();
         let (mut last, mut returns_changed) = (None, false);

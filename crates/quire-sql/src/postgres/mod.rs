@@ -9,4 +9,5 @@ pub(crate) mod operator_classes;
 pub(crate) mod operators;
 pub(crate) mod relations;
 pub(crate) mod signatures;
+pub(crate) mod storage_parameters;
 pub(crate) mod system_names;

@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quire_types::{ObjectKind, Rights};
 
-use crate::syntax::routines::RoutineName;
+use crate::syntax::routines::{RoutineKind, RoutineName};
 
 /// One of them.
 #[derive(Clone, Debug)]
@@ -126,8 +126,10 @@ pub(crate) enum GrantedOn {
     Databases(Vec<Ident>),
     Types(Vec<ObjectName>),
     Routines(Vec<RoutineName>),
-    /// ALL … IN SCHEMA.
+    /// ALL TABLES and ALL SEQUENCES IN SCHEMA.
     All(ObjectKind, Vec<Ident>),
+    /// ALL FUNCTIONS, ALL PROCEDURES and ALL ROUTINES IN SCHEMA. Aggregates count as functions.
+    AllRoutines(RoutineKind, Vec<Ident>),
     /// Things of a kind that nobody can make here: what they are called, and the first name.
     Others(&'static str, String),
 }

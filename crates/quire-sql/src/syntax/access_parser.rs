@@ -11,6 +11,7 @@ use crate::syntax::access::{
 };
 use crate::syntax::identifiers::fold;
 use crate::syntax::reader::{Reader, text};
+use crate::syntax::routines::RoutineKind;
 use crate::syntax::words::is_word;
 
 /// The statement, when it is one of these.
@@ -184,6 +185,9 @@ impl Reader<'_> {
             if fold(&database) != DATABASE {
                 return Err(SqlError::unsupported("settings of a role for one database").at_span(database.span));
             }
+            if !self.is("SET") && !self.is("RESET") {
+                return self.unexpected();
+            }
         }
         if let Some(setting) = self.setting()? {
             return Ok(AccessStatement::SetForRole { role, setting });
@@ -289,16 +293,19 @@ impl Reader<'_> {
     // --- rights -------------------------------------------------------------------------------
 
     fn grant(&mut self, revokes: bool) -> Result<AccessStatement, SqlError> {
-        let option = revokes && self.words(&["GRANT", "OPTION", "FOR"]);
-        let admin = revokes && self.words(&["ADMIN", "OPTION", "FOR"]);
         let names_objects = self.tokens.iter().any(|token| is_word(Some(token), "ON"));
+        let option = revokes && names_objects && self.words(&["GRANT", "OPTION", "FOR"]);
+        let admin = revokes && !names_objects && self.words(&["ADMIN", "OPTION", "FOR"]);
         if !names_objects {
             let groups = self.list(Reader::ident)?;
             self.expect(&[if revokes { "FROM" } else { "TO" }])?;
             let members = self.list(Reader::role)?;
             let admin = admin || !revokes && self.words(&["WITH", "ADMIN", "OPTION"]);
             let by = self.granted_by()?;
-            self.behavior();
+            // No membership depends on another, so CASCADE and RESTRICT do the same.
+            if revokes {
+                self.behavior();
+            }
             return Ok(AccessStatement::Membership(MembershipStatement { groups, members, revokes, admin, by }));
         }
         let (rights, columns_of_all) = self.rights()?;
@@ -352,16 +359,16 @@ impl Reader<'_> {
 
     fn objects(&mut self) -> Result<GrantedOn, SqlError> {
         if self.word("ALL") {
-            const KINDS: [(&str, ObjectKind); 5] = [
-                ("TABLES", ObjectKind::Table),
-                ("SEQUENCES", ObjectKind::Sequence),
-                ("FUNCTIONS", ObjectKind::Function),
-                ("PROCEDURES", ObjectKind::Function),
-                ("ROUTINES", ObjectKind::Function),
+            const KINDS: [(&str, fn(Vec<Ident>) -> GrantedOn); 5] = [
+                ("TABLES", |schemas| GrantedOn::All(ObjectKind::Table, schemas)),
+                ("SEQUENCES", |schemas| GrantedOn::All(ObjectKind::Sequence, schemas)),
+                ("FUNCTIONS", |schemas| GrantedOn::AllRoutines(RoutineKind::Function, schemas)),
+                ("PROCEDURES", |schemas| GrantedOn::AllRoutines(RoutineKind::Procedure, schemas)),
+                ("ROUTINES", |schemas| GrantedOn::AllRoutines(RoutineKind::Routine, schemas)),
             ];
-            let Some((_, kind)) = KINDS.into_iter().find(|(word, _)| self.word(word)) else { return self.unexpected() };
+            let Some((_, all_in)) = KINDS.into_iter().find(|(word, _)| self.word(word)) else { return self.unexpected() };
             self.expect(&["IN", "SCHEMA"])?;
-            return Ok(GrantedOn::All(kind, self.list(Reader::ident)?));
+            return self.list(Reader::ident).map(all_in);
         }
         if let Some(kind) = self.kind() {
             return Ok(GrantedOn::Routines(self.list(|reader| reader.routine(kind))?));
@@ -416,7 +423,10 @@ impl Reader<'_> {
             self.expect(&["GRANT"])?;
         }
         let option = revokes && self.words(&["GRANT", "OPTION", "FOR"]);
-        let (rights, _) = self.rights()?;
+        let (rights, columns) = self.rights()?;
+        if !columns.is_empty() || rights.iter().flatten().any(|(_, columns)| !columns.is_empty()) {
+            return Err(SqlError::new("0LP01", "default privileges cannot be set for columns"));
+        }
         self.expect(&["ON"])?;
         const KINDS: [(&str, ObjectKind); 6] = [
             ("TABLES", ObjectKind::Table),

@@ -63,19 +63,33 @@ pub(crate) fn name_items(items: &mut [SelectItem]) {
 /// 42809 for `round(avg(x)) FILTER (WHERE …)` and its kind: the planner would call the function as if the clause were not there.
 pub(crate) fn check_clauses(expr: &Expr) -> Result<(), SqlError> {
     let Expr::Function(call @ Function { args: FunctionArguments::List(list), over: None, .. }) = expr else { return Ok(()) };
+    if aggregate_clause(call).is_none() {
+        return Ok(());
+    }
+    name_of(call)
+        .filter(|name| !is_aggregate(call) && builtin_functions::takes(name, list.args.len()) && !builtin_functions::kind(name).0)
+        .map_or(Ok(()), |name| refuse_clauses(call, &name))
+}
+
+/// 42809 if the call of a plain function has a clause that only aggregates and window functions take.
+pub(crate) fn refuse_clauses(call: &Function, name: &str) -> Result<(), SqlError> {
+    let message = match aggregate_clause(call) {
+        Some(clause) => format!("{clause} specified, but {name} is not an aggregate function"),
+        None if call.over.is_some() => format!("OVER specified, but {name} is not a window function nor an aggregate function"),
+        None => return Ok(()),
+    };
+    Err(SqlError::new("42809", message))
+}
+
+fn aggregate_clause(call: &Function) -> Option<&'static str> {
+    let FunctionArguments::List(list) = &call.args else { return None };
     let clauses = [
         ("DISTINCT", list.duplicate_treatment == Some(DuplicateTreatment::Distinct)),
         ("WITHIN GROUP", !call.within_group.is_empty()),
         ("ORDER BY", has_order(list)),
         ("FILTER", call.filter.is_some()),
     ];
-    let Some((clause, _)) = clauses.into_iter().find(|(_, is_there)| *is_there) else { return Ok(()) };
-    match name_of(call)
-        .filter(|name| !is_aggregate(call) && builtin_functions::takes(name, list.args.len()) && !builtin_functions::kind(name).0)
-    {
-        Some(name) => Err(SqlError::new("42809", format!("{clause} specified, but {name} is not an aggregate function"))),
-        None => Ok(()),
-    }
+    clauses.into_iter().find(|(_, is_there)| *is_there).map(|(clause, _)| clause)
 }
 
 pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {

@@ -8,12 +8,13 @@ use quire_types::Deferrable;
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;
+use crate::postgres::storage_parameters::{self, Owner};
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::exclusions::{self, Exclusion};
 use crate::syntax::reader::Reader;
 use crate::syntax::sequence_options::SequenceOptions;
-use crate::syntax::words::{closing, is, is_word, listed};
-use crate::syntax::{respelled, storage_clauses};
+use crate::syntax::words::{is, is_word, listed};
+use crate::syntax::{clauses, respelled, storage_clauses};
 
 /// A statement that has such actions, perhaps among others.
 #[derive(Clone, Debug)]
@@ -29,6 +30,8 @@ pub(crate) enum FurtherAction {
     Storage {
         column: Option<Ident>,
     },
+    /// SET (…) of a table's storage parameters. They are checked when the relation is known to be a table, and are not kept.
+    Parameters(Vec<(String, String)>),
     /// ADD CONSTRAINT … EXCLUDE
     Exclude(Box<Exclusion>),
     /// CLUSTER ON an index
@@ -132,9 +135,8 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<FurtherAction>, SqlEr
     } else if reader.words(&["SET", "ACCESS", "METHOD"]) {
         storage_clauses::access_method(&mut reader)?;
         FurtherAction::Storage { column: None }
-    } else if reader.is("SET") && is(tokens.get(1), &Token::LParen) && closing(tokens, 1) == Some(tokens.len() - 1) {
-        reader.at = tokens.len();
-        FurtherAction::Storage { column: None }
+    } else if is(tokens.get(1), &Token::LParen) && reader.word("SET") {
+        FurtherAction::Parameters(storage_clauses::parameters(&mut reader)?)
     } else if reader.word("RESET") {
         reader.in_parentheses(Reader::name)?;
         FurtherAction::Storage { column: None }
@@ -177,21 +179,34 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<FurtherAction>, SqlEr
 fn for_values(said: &[TokenWithSpan]) -> Result<ForValues, SqlError> {
     let table = ["CREATE", "TABLE", "a", "PARTITION", "OF", "b"].map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations([&table, said].concat());
-    match parser.parse_statement().map_err(|error| syntax_error(&error))? {
-        Statement::CreateTable(CreateTable { for_values: Some(bound), .. }) if parser.peek_token_ref().token == Token::EOF => Ok(bound),
+    let statement = parser.parse_statement().map_err(|error| syntax_error(&error))?;
+    clauses::check(&statement)?;
+    match statement {
+        Statement::CreateTable(CreateTable { for_values: Some(bound), query: None, partition_by: None, on_commit: None, .. })
+            if parser.peek_token_ref().token == Token::EOF =>
+        {
+            Ok(bound)
+        }
         _ => Err(SqlError::syntax("syntax error in the bound of a partition")),
     }
 }
 
 fn of_column(reader: &mut Reader<'_>, column: Ident) -> Result<Option<FurtherAction>, SqlError> {
-    const OF_STORAGE: [&[&str]; 3] = [&["SET", "STATISTICS"], &["SET", "STORAGE"], &["SET", "COMPRESSION"]];
     let is_list = |reader: &Reader<'_>| reader.tokens.get(reader.at + 1).is_some_and(|token| token.token == Token::LParen);
-    Ok(Some(if OF_STORAGE.iter().any(|words| reader.words(words)) {
-        reader.sign(&Token::Minus);
-        reader.at += 1;
+    Ok(Some(if reader.words(&["SET", "STATISTICS"]) {
+        storage_clauses::statistics_target(reader)?;
         FurtherAction::Storage { column: Some(column) }
-    } else if (reader.is("SET") || reader.is("RESET")) && is_list(reader) {
-        reader.at = reader.tokens.len();
+    } else if reader.words(&["SET", "STORAGE"]) {
+        storage_clauses::choice(reader, storage_clauses::STORAGE_TYPES, "storage type")?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if reader.words(&["SET", "COMPRESSION"]) {
+        storage_clauses::choice(reader, storage_clauses::COMPRESSION_METHODS, "compression method")?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if is_list(reader) && reader.word("SET") {
+        storage_parameters::check(Owner::Column, &storage_clauses::parameters(reader)?)?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if is_list(reader) && reader.word("RESET") {
+        reader.in_parentheses(Reader::name)?;
         FurtherAction::Storage { column: Some(column) }
     } else if reader.words(&["DROP", "IDENTITY"]) {
         FurtherAction::DropIdentity { column, if_exists: reader.words(&["IF", "EXISTS"]) }

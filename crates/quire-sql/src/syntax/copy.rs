@@ -96,7 +96,7 @@ pub(super) fn parse(reader: &mut Reader<'_>) -> Result<CopyStatement, SqlError> 
             if !is_from {
                 return Err(SqlError::syntax("WHERE clause not allowed with COPY TO").at_span(span));
             }
-            Some(reader.parsed(|parser| parser.parse_expr())?)
+            Some(reader.expression()?)
         }
         _ => None,
     };

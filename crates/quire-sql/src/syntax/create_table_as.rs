@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
+use crate::syntax::tokens_ddl::UNTYPED;
 use crate::syntax::tokens_like;
 use crate::syntax::words::{at, closing, is, is_word, keyword, word, words};
 
@@ -57,7 +58,7 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
         for token in &tokens[i + 1..end] {
             typed.push(token.clone());
             if token.token != Token::Comma {
-                typed.push(word(token.span, "TEXT"));
+                typed.push(word(token.span, &UNTYPED.to_string()));
             }
         }
         tokens.splice(i + 1..end, typed);

@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, ColumnOption, Expr, UnaryOperator, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -95,6 +95,10 @@ macro_rules! dialect {
                     .or_else(|| among_subqueries(parser, expr))
             }
 
+            fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
+                no_dropped_column_option(parser).map(|()| None)
+            }
+
             fn prec_value(&self, precedence: Precedence) -> u8 {
                 POSTGRES.prec_value(precedence)
             }
@@ -150,6 +154,22 @@ fn is_free_word(word: Keyword, parser: &Parser) -> bool {
         || matches!(word, K::START | K::CONNECT | K::SAMPLE | K::OPEN | K::PARTITION | K::EXPLAIN | K::PIVOT | K::EXCLUDE)
         || matches!(word, K::SEMI | K::ANTI | K::ASOF | K::QUALIFY | K::MINUS | K::PREWHERE | K::UNPIVOT);
     is_free && !parser.peek_keyword(K::BY)
+}
+
+/// Refuses the column options of other databases that the parser reads and leaves out of the tree: `id int AUTO_INCREMENT`.
+fn no_dropped_column_option(parser: &Parser) -> Result<(), ParserError> {
+    use Keyword as K;
+    let next = |ahead: usize| keyword(&parser.peek_nth_token_ref(ahead).token);
+    let is_dropped = match next(0) {
+        K::AUTO_INCREMENT | K::AUTOINCREMENT | K::ASC | K::DESC | K::ON | K::AS | K::SRID | K::IDENTITY => true,
+        K::GENERATED => match (next(1), next(2), next(3)) {
+            (K::BY, _, _) | (K::ALWAYS, K::AS, K::IDENTITY) => false,
+            (K::ALWAYS, K::AS, _) => parser.peek_nth_token_ref(3).token != Token::LParen,
+            _ => true,
+        },
+        _ => false,
+    };
+    if is_dropped { parser.expected_ref("a column option", parser.peek_token_ref()) } else { Ok(()) }
 }
 
 /// What most operands are. The parser would first try each for a type before a constant, and word an error for that.

@@ -1,10 +1,13 @@
-//! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options make no difference here.
+//! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options are checked, and make no difference here.
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use crate::SqlError;
+use crate::base::parameters::truth;
+use crate::syntax::identifiers::fold;
 use crate::syntax::reader::Reader;
+use crate::syntax::storage_clauses::{option_value, tablespace};
 use crate::syntax::words::is;
 
 /// VACUUM or ANALYZE
@@ -17,6 +20,26 @@ pub(crate) struct Vacuum {
 }
 
 pub(crate) const VACUUM: &str = "VACUUM";
+
+/// The options of PostgreSQL 15, and from `process_main` on those of version 16.
+const OF_VACUUM: &[&str] = &[
+    "verbose",
+    "skip_locked",
+    "analyze",
+    "analyse",
+    "freeze",
+    "full",
+    "disable_page_skipping",
+    "index_cleanup",
+    "process_toast",
+    "truncate",
+    "parallel",
+    "process_main",
+    "skip_database_stats",
+    "only_database_stats",
+    "buffer_usage_limit",
+];
+const OF_ANALYZE: &[&str] = &["verbose", "skip_locked", "buffer_usage_limit"];
 
 /// CLUSTER of a table, by an index; of all of them without one.
 #[derive(Clone, Debug)]
@@ -57,7 +80,7 @@ impl Reindex {
 pub(super) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
     let tag = if reader.is(VACUUM) { VACUUM } else { "ANALYZE" };
     reader.at += 1;
-    skip_options(reader)?;
+    options(reader, tag, if tag == VACUUM { OF_VACUUM } else { OF_ANALYZE })?;
     while ["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE", "TABLE"].iter().any(|option| reader.word(option)) {}
     let table = |reader: &mut Reader<'_>| {
         let name = reader.name()?;
@@ -75,16 +98,16 @@ pub(super) fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
         ("DATABASE", Reindexed::Database),
         ("SYSTEM", Reindexed::Database),
     ];
-    skip_options(reader)?;
+    let enabled = options(reader, "REINDEX", &["verbose", "concurrently", "tablespace"])?;
     let Some((word, what)) = KINDS.iter().find(|(word, _)| reader.is(word)) else { return reader.unexpected() };
     reader.word(word);
-    let is_concurrent = reader.word("CONCURRENTLY");
+    let is_concurrent = reader.word("CONCURRENTLY") || enabled.contains(&"concurrently");
     Ok(Reindex { what: *what, is_concurrent, name: reader.name()? })
 }
 
 /// `CLUSTER VERBOSE t USING i`, and the older `CLUSTER i ON t`.
 pub(super) fn cluster(reader: &mut Reader<'_>) -> Result<Cluster, SqlError> {
-    skip_options(reader)?;
+    options(reader, "CLUSTER", &["verbose"])?;
     reader.word("VERBOSE");
     if reader.next().is_none() {
         return Ok(Cluster { table: None, index: None });
@@ -98,15 +121,30 @@ pub(super) fn cluster(reader: &mut Reader<'_>) -> Result<Cluster, SqlError> {
     Ok(Cluster { table: Some(name), index })
 }
 
-/// `(VERBOSE, TABLESPACE x)`: how it is to be done.
-fn skip_options(reader: &mut Reader<'_>) -> Result<(), SqlError> {
-    if reader.next().is_some_and(|token| token.token == Token::LParen) {
-        reader.in_parentheses(|reader| {
-            while reader.next().is_some_and(|token| !matches!(token.token, Token::Comma | Token::RParen)) {
-                reader.at += 1;
-            }
-            Ok(())
-        })?;
+/// Reads and checks `(VERBOSE, PARALLEL 2)`, if it comes next. Returns the options that are switched on.
+fn options(reader: &mut Reader<'_>, statement: &str, known: &[&'static str]) -> Result<Vec<&'static str>, SqlError> {
+    if !is(reader.next(), &Token::LParen) {
+        return Ok(vec![]);
     }
-    Ok(())
+    let enabled = reader.in_parentheses(|reader| {
+        let written = reader.ident()?;
+        let refused = |message: String| SqlError::syntax(message).at_span(written.span);
+        let name = fold(&written);
+        let name =
+            *known.iter().find(|known| **known == name).ok_or_else(|| refused(format!("unrecognized {statement} option \"{name}\"")))?;
+        if name == "tablespace" {
+            return tablespace(reader).map(|()| None);
+        }
+        let has_value = !is(reader.next(), &Token::Comma) && !is(reader.next(), &Token::RParen);
+        let value = if has_value { option_value(reader)? } else { "true".into() };
+        match name {
+            "parallel" if matches!(value.parse::<u16>(), Ok(0..=1024)) => Ok(None),
+            "parallel" => Err(refused("parallel workers for vacuum must be between 0 and 1024".into())),
+            "buffer_usage_limit" if value.starts_with(|c: char| c.is_ascii_digit()) => Ok(None),
+            "buffer_usage_limit" => Err(SqlError::new("22023", "BUFFER_USAGE_LIMIT option must be a size")),
+            "index_cleanup" if value.eq_ignore_ascii_case("auto") => Ok(None),
+            _ => truth(&value).map(|is_on| is_on.then_some(name)).ok_or_else(|| refused(format!("{name} requires a Boolean value"))),
+        }
+    })?;
+    Ok(enabled.into_iter().flatten().collect())
 }

@@ -15,6 +15,7 @@ pub(crate) mod bound_parameters;
 pub(crate) mod bracketed_namesakes;
 pub(crate) mod casts;
 pub(crate) mod catalog_queries;
+pub(crate) mod clauses;
 pub(crate) mod collations;
 pub(crate) mod column_names;
 pub(crate) mod conflict_target;

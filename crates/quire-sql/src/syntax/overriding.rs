@@ -45,6 +45,12 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     tokens.splice(i..i + 3, marked);
 }
 
+/// Whether an INSERT's partitions are the mark.
+pub(super) fn is_mark(partitions: &[Expr]) -> bool {
+    let [Expr::Value(value)] = partitions else { return false };
+    matches!(&value.value, Value::SingleQuotedString(text) if text == SYSTEM || text == USER)
+}
+
 /// Takes the mark from the statement.
 pub(crate) fn take(insert: &mut Insert) -> Overriding {
     let marker = match (&insert.partitioned, &insert.table_alias) {

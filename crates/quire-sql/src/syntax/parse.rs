@@ -16,7 +16,7 @@ use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::syntax::source_text::SourceText;
 use crate::syntax::tokens::{self, Piece};
 use crate::syntax::words::keyword;
-use crate::syntax::{catalog_queries, depth_limit, long_lists, parenthesized_queries, respelled, result_keys};
+use crate::syntax::{catalog_queries, clauses, depth_limit, long_lists, parenthesized_queries, respelled, result_keys};
 
 /// Characters of SQL text in logs.
 const LOGGED_CHARACTERS: usize = 500;
@@ -40,13 +40,27 @@ impl Parsed {
     }
 }
 
+/// Where a text comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TextSource {
+    /// A user has just written it. Clauses that Quire does not carry out are refused.
+    User,
+    /// The catalog, or Quire's own code. An earlier release may have stored a query with a clause that it ignored, and that query still runs.
+    Stored,
+}
+
 /// The statements of a text of our own.
 pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
+    parse_from(sql, TextSource::Stored)
+}
+
+/// The statements of a text that has only statements which the parser knows.
+pub(crate) fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     let statement = |parsed: Parsed| match parsed.command {
         Command::Sql(statement) => Ok(*statement),
         Command::Pg(_) => Err(SqlError::syntax("such a statement cannot stand here")),
     };
-    split(&Arc::<str>::from(sql).into())?.into_iter().map(statement).collect()
+    split_from(&Arc::<str>::from(sql).into(), from)?.into_iter().map(statement).collect()
 }
 
 /// A view's query as the catalog has it.
@@ -58,13 +72,22 @@ pub(crate) fn stored(sql: &str) -> Result<Statement, ParserError> {
     Ok(statement)
 }
 
-/// Splits a query string. 42601 when it does not parse, 54001 when it is nested too deeply.
+/// Splits a user's query string. 42601 when it does not parse, 54001 when it is nested too deeply.
 pub(crate) fn split(source: &SourceText) -> Result<Vec<Parsed>, SqlError> {
     split_in(source, None)
 }
 
-/// Likewise of a session, whose database may be named in it.
+/// Like `split`, for a session, whose database may be named in the text.
 pub(crate) fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result<Vec<Parsed>, SqlError> {
+    split_text(source, own, TextSource::User)
+}
+
+/// Like `split`, for the body of a function.
+pub(crate) fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
+    split_text(source, None, from)
+}
+
+fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
     let sql: &str = source;
     let pieces = match tokens::pieces(sql, own) {
         Ok(pieces) => pieces.map_err(|e| e.located_in(sql))?,
@@ -75,19 +98,19 @@ pub(crate) fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result
     let of_catalogs = catalog_queries::mentions_system_catalog(sql);
     let mut parsed = vec![];
     for piece in pieces.pieces {
-        parsed.extend(commands(sql, piece, of_catalogs)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
+        parsed.extend(commands(sql, piece, of_catalogs, from)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
     }
     Ok(parsed)
 }
 
-fn commands(sql: &str, piece: Piece, of_catalogs: bool) -> Result<Vec<Command>, SqlError> {
+fn commands(sql: &str, piece: Piece, of_catalogs: bool, from: TextSource) -> Result<Vec<Command>, SqlError> {
     let command = |statement| Command::Sql(Box::new(if of_catalogs { catalog_queries::rewrite(statement) } else { statement }));
     Ok(match piece {
-        Piece::Sql(tokens) => sql_statements(sql, tokens)?.into_iter().map(command).collect(),
+        Piece::Sql(tokens) => sql_statements(sql, tokens, from)?.into_iter().map(command).collect(),
         Piece::Pg(statement) => vec![Command::Pg(Arc::new(statement))],
         Piece::Schema(parts) => {
             let mut parts =
-                parts.into_iter().map(|part| commands(sql, part, of_catalogs)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
+                parts.into_iter().map(|part| commands(sql, part, of_catalogs, from)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
             let Some(create) = parts.next() else { return Ok(vec![]) };
             let filled = FilledSchema { create, elements: parts.collect() };
             vec![Command::Pg(Arc::new(PgStatement::CreateSchema(Box::new(filled))))]
@@ -95,7 +118,7 @@ fn commands(sql: &str, piece: Piece, of_catalogs: bool) -> Result<Vec<Command>, 
     })
 }
 
-fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement>, SqlError> {
+fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     depth_limit::check(&tokens)?;
     let joins = tokens.iter().filter(|token| keyword(Some(token)) == Keyword::JOIN).count();
     let (has_parenthesized, has_keys) = (parenthesized_queries::may_have(&tokens), result_keys::may_have(&tokens));
@@ -104,6 +127,7 @@ fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement
         _ => statements(&PgDialect, tokens.clone()).or_else(|error| statements(&NestedJoins, tokens).map_err(|_| error)),
     };
     let mut statements = parsed.map_err(|e| parser_error(&e, sql))?;
+    statements.iter().filter(|statement| from == TextSource::User || !reads_or_changes_rows(statement)).try_for_each(clauses::check)?;
     if has_parenthesized {
         statements.iter_mut().for_each(parenthesized_queries::join);
     }
@@ -114,6 +138,10 @@ fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement
         statements.iter_mut().for_each(long_lists::gather);
     }
     Ok(statements)
+}
+
+fn reads_or_changes_rows(statement: &Statement) -> bool {
+    matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }
 
 /// The text with stars for what stands at these places, which are string constants. Everything keeps its place.

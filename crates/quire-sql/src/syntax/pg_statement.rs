@@ -493,7 +493,7 @@ fn alter_index(reader: &mut Reader<'_>) -> Result<IndexAction, SqlError> {
         reader.word("COLUMN");
         value(reader)?;
         reader.expect(&["SET", "STATISTICS"])?;
-        value(reader)?;
+        storage_clauses::statistics_target(reader)?;
         IndexAction::Storage
     })
 }

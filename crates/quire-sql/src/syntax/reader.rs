@@ -1,15 +1,15 @@
 //! Reads the tokens of statements that the parser does not know, with its help where they have types and expressions.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;
-use crate::syntax::depth_limit;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::respelled::respelled_part;
 use crate::syntax::words::is_word;
+use crate::syntax::{clauses, depth_limit};
 
 /// What a string constant says.
 pub(crate) fn text(token: &Token) -> Option<&str> {
@@ -114,7 +114,13 @@ impl Reader<'_> {
         self.parsed_after(vec![], part)
     }
 
-    /// Likewise, with other tokens in front.
+    /// Reads the rest as an expression, and checks its clauses.
+    pub(crate) fn expression(&mut self) -> Result<Expr, SqlError> {
+        let expr = self.parsed(|parser| parser.parse_expr())?;
+        clauses::check(&expr).map(|()| expr)
+    }
+
+    /// Like `parsed`, with other tokens in front.
     pub(crate) fn parsed_after<T>(
         &mut self,
         mut tokens: Vec<TokenWithSpan>,

@@ -17,8 +17,8 @@ use crate::syntax::select_into;
 use crate::syntax::string_constants::printable;
 use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::syntax::{
-    conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_insert, tokens_locking,
-    tokens_only, tokens_sequence, tokens_subscripts, tokens_table,
+    clauses, conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_insert,
+    tokens_locking, tokens_only, tokens_sequence, tokens_subscripts, tokens_table,
 };
 
 /// A statement in the parser's spelling.
@@ -36,10 +36,13 @@ pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     printable(expressions(tokens_subscripts::rewrite(tokens_table::rewrite(part))))
 }
 
-/// The parser's tree of such a statement.
+/// The parser's tree of a statement that is a part of one which the parser does not know. Its clauses are checked.
 pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlError> {
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(respelled(statement)?);
-    parser.parse_statement().map_err(|error| syntax_error(&error))
+    let statement = parser.parse_statement().map_err(|error| syntax_error(&error))?;
+    parser.expect_token(&Token::EOF).map_err(|error| syntax_error(&error))?;
+    clauses::check(&statement)?;
+    Ok(statement)
 }
 
 /// `ROLLUP ((a + b) * 2)`: the parser takes a key that begins with a parenthesis for a list of keys, so it is put into one.
@@ -145,14 +148,6 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     tokens.remove(end);
                     tokens.drain(i..end - 1);
                 }
-            }
-            // GENERATED … AS IDENTITY (SEQUENCE NAME s.t_id_seq …), as dumps have it: `alter_table` has taken the name.
-            Keyword::SEQUENCE if i > 0 && is(tokens.get(i - 1), &Token::LParen) && is_word(tokens.get(i + 1), "NAME") => {
-                let mut end = i + 3;
-                while is(tokens.get(end), &Token::Period) {
-                    end += 2;
-                }
-                tokens.drain(i..end.min(tokens.len()));
             }
             Keyword::CONFLICT if i > 0 && keyword(tokens.get(i - 1)) == Keyword::ON => conflict_target::rewrite(&mut tokens, i),
             Keyword::CURRENT if keyword(tokens.get(i + 1)) == Keyword::OF => current_of::rewrite(&mut tokens, i),

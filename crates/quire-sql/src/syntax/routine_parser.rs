@@ -8,6 +8,7 @@ use quire_types::{ArgumentMode, FunctionVolatility};
 use crate::SqlError;
 use crate::base::errors::parser_error;
 use crate::syntax::access::RoleSetting;
+use crate::syntax::clauses;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::identifiers::fold;
 use crate::syntax::reader::{Reader, text};
@@ -100,7 +101,7 @@ pub(crate) fn expression(tokens: &[TokenWithSpan]) -> Result<Expr, SqlError> {
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
     let expr = parser.parse_expr().map_err(|error| parser_error(&error, ""))?;
     match parser.peek_token() {
-        TokenWithSpan { token: Token::EOF, .. } => Ok(expr),
+        TokenWithSpan { token: Token::EOF, .. } => clauses::check(&expr).map(|()| expr),
         other => Err(SqlError::syntax(format!("syntax error at or near \"{}\"", other.token)).at_span(other.span)),
     }
 }
@@ -266,6 +267,8 @@ impl Reader<'_> {
                 }
                 let given = if linked { BodySyntax::Linked } else { BodySyntax::Text(text) };
                 self.once(body.replace(given).is_none())?;
+            } else if body.is_some() && (self.is("RETURN") || self.is("BEGIN")) {
+                return Err(SqlError::new("42P13", "duplicate function body specified"));
             } else if self.word("RETURN") {
                 let value = &self.tokens[self.at..];
                 expression(value)?;

@@ -2,8 +2,10 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, IndexColumn};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_types::IndexMethod;
 
 use crate::SqlError;
+use crate::postgres::storage_parameters::{self, Owner};
 use crate::syntax::collations;
 use crate::syntax::identifiers::fold;
 use crate::syntax::reader::Reader;
@@ -11,6 +13,9 @@ use crate::syntax::words::{at, closing, is, is_word, listed};
 
 /// `UNIQUE (a) INCLUDE (b)` becomes `UNIQUE (a, this(b))`. Only this file knows.
 const INCLUDED: &str = "quire:included";
+
+pub(super) const STORAGE_TYPES: &[&str] = &["plain", "external", "extended", "main"];
+pub(super) const COMPRESSION_METHODS: &[&str] = &["pglz", "lz4"];
 
 /// CREATE TABLE, CREATE MATERIALIZED VIEW and ALTER TABLE without them.
 pub(super) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
@@ -69,16 +74,71 @@ fn with_list<'t>(reader: &mut Reader<'t>, word: &str) -> Option<&'t [TokenWithSp
     Some(list)
 }
 
+/// Takes and checks `WITH (…)`, if it comes next.
+fn with_parameters(reader: &mut Reader<'_>, owner: Owner) -> Result<bool, SqlError> {
+    let Some(tokens) = with_list(reader, "WITH") else { return Ok(false) };
+    storage_parameters::check(owner, &parameters(&mut Reader { tokens, at: 0 })?).map(|()| true)
+}
+
+/// Reads `(fillfactor = 70, toast.autovacuum_enabled)`. A parameter without a value is `true`.
+pub(super) fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)>, SqlError> {
+    reader.in_parentheses(|reader| {
+        let mut name = fold(&reader.ident()?);
+        if reader.sign(&Token::Period) {
+            name = format!("{name}.{}", fold(&reader.ident()?));
+        }
+        Ok((name, if reader.sign(&Token::Eq) { option_value(reader)? } else { "true".into() }))
+    })
+}
+
+/// Reads a number with its sign, a word or a string.
+pub(super) fn option_value(reader: &mut Reader<'_>) -> Result<String, SqlError> {
+    let is_negative = !reader.sign(&Token::Plus) && reader.sign(&Token::Minus);
+    match reader.next().map(|token| &token.token) {
+        Some(Token::Number(digits, _)) => {
+            let number = format!("{}{digits}", if is_negative { "-" } else { "" });
+            reader.at += 1;
+            Ok(number)
+        }
+        _ if is_negative => reader.unexpected(),
+        Some(Token::Word(_)) => Ok(fold(&reader.ident()?)),
+        _ => reader.string(),
+    }
+}
+
+/// Reads what follows SET STATISTICS.
+pub(super) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+    if reader.word("DEFAULT") {
+        return Ok(());
+    }
+    let begin = reader.at;
+    match option_value(reader)?.parse::<i32>() {
+        Ok(-1..) => Ok(()),
+        Ok(target) => Err(SqlError::new("22023", format!("statistics target {target} is too low"))),
+        Err(_) => Reader { tokens: reader.tokens, at: begin }.unexpected(),
+    }
+}
+
+/// Reads one of the choices of SET STORAGE or SET COMPRESSION. `what` is their name in the error.
+pub(super) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> Result<(), SqlError> {
+    match fold(&reader.ident()?) {
+        chosen if chosen == "default" || choices.contains(&chosen.to_lowercase().as_str()) => Ok(()),
+        chosen => Err(SqlError::new("22023", format!("invalid {what} \"{chosen}\""))),
+    }
+}
+
 /// What stands behind the columns.
 fn of_table(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     while reader.next().is_some() && !reader.is("AS") {
         // FOR VALUES WITH (MODULUS 2, REMAINDER 0)
-        let has_parameters = !is_word(kept.last(), "VALUES") && with_list(reader, "WITH").is_some();
+        let has_parameters = !is_word(kept.last(), "VALUES") && with_parameters(reader, Owner::Table)?;
         if has_parameters || reader.words(&["WITHOUT", "OIDS"]) {
             continue;
         }
         if reader.word("USING") {
             access_method(reader)?;
+        } else if reader.word("TABLESPACE") {
+            tablespace(reader)?;
         } else {
             keep(reader, kept);
         }
@@ -101,7 +161,7 @@ fn of_elements(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError>
 }
 
 fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
-    const OF_VALUES: [(&str, &[&str]); 2] = [("COMPRESSION", &["pglz", "lz4"]), ("STORAGE", &["PLAIN", "EXTERNAL", "EXTENDED", "MAIN"])];
+    const OF_VALUES: [(&str, &[&str]); 2] = [("COMPRESSION", COMPRESSION_METHODS), ("STORAGE", STORAGE_TYPES)];
     let mut reader = Reader { tokens, at: 0 };
     let changes_type = reader.is("ALTER") && tokens.iter().take(6).any(|token| is_word(Some(token), "TYPE"));
     let (mut kept, mut is_key) = (Vec::with_capacity(tokens.len()), false);
@@ -111,7 +171,7 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
         if has_type && OF_VALUES.iter().any(|(word, choices)| choices.iter().any(|choice| reader.words(&[word, choice]))) {
             continue;
         }
-        if is_key && with_list(&mut reader, "WITH").is_some() {
+        if is_key && with_parameters(&mut reader, Owner::Index(IndexMethod::Btree))? {
             continue;
         }
         if reader.words(&["USING", "INDEX", "TABLESPACE"]) {
@@ -169,7 +229,7 @@ mod tests {
     #[test]
     fn what_is_left_is_the_definition() {
         check(
-            "CREATE TABLE t (a text COMPRESSION lz4 UNIQUE WITH (fillfactor = 70), storage main) USING heap WITH (toast.a = on, b)",
+            "CREATE TABLE t (a text COMPRESSION lz4 UNIQUE WITH (fillfactor = 70), storage main) USING heap WITH (toast.vacuum_truncate = on, autovacuum_enabled)",
             "CREATE TABLE t (a TEXT UNIQUE, storage main)",
         );
         check("CREATE TABLE t (a int) WITHOUT OIDS TABLESPACE pg_default", "CREATE TABLE t (a INT)");

@@ -11,7 +11,7 @@ use crate::syntax::pg_statement::{self, PgStatement};
 use crate::syntax::respelled::respelled;
 use crate::syntax::string_constants::can_be_plain;
 use crate::syntax::words::at;
-use crate::syntax::{access_parser, routine_parser, schema_elements, unicode_escapes};
+use crate::syntax::{access_parser, clauses, routine_parser, schema_elements, unicode_escapes};
 use crate::values::bit_digits;
 
 /// Statements of a query string that follow each other.
@@ -47,6 +47,7 @@ fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Pieces, SqlError> {
         let mut body = next_statement(&mut rest);
         let end = body.pop_if(|last| last.token == Token::SemiColon);
         let parts = schema_elements::parts(&body);
+        parts.iter().try_for_each(|part| clauses::check_tokens(part))?;
         if parts.len() > 1 {
             let part = |part: &[TokenWithSpan]| match pg_statement::parse(part)? {
                 Some(statement) => Ok(Piece::Pg(statement)),

@@ -12,8 +12,8 @@ use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word};
 /// CREATE INDEX ON t (a COLLATE x y) becomes ON t (a this.x.y). Only this file knows.
 const COLLATED: &str = "quire:collated";
 
-/// The type of a column that PARTITION OF names without one: the parser knows this one, which Postgres has not.
-pub(crate) const INHERITED: DataType = DataType::TinyBlob;
+/// The type of a column that PARTITION OF or CREATE TABLE AS names without one: the parser knows this one, which Postgres has not.
+pub(crate) const UNTYPED: DataType = DataType::TinyBlob;
 
 /// The statement in the parser's spelling, when it is one.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {

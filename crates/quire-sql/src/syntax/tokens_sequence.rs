@@ -1,16 +1,53 @@
-//! Identity columns in the parser's spelling: it knows their options in one order only.
+//! Identity columns in the parser's spelling: it knows their options in one order only, and does not know SEQUENCE NAME.
 
+use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::syntax::words::{closing, is, is_word, keyword};
+use crate::syntax::identifiers::fold;
+use crate::syntax::words::{at, closing, is, is_word, keyword, word};
+
+/// `GENERATED … AS IDENTITY (SEQUENCE NAME s)` becomes `CONSTRAINT "<this>s" GENERATED … AS IDENTITY ()`. Only this file knows.
+const NAMED: &str = "quire:sequence ";
 
 /// The statement in the parser's spelling, when it is one of these.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if matches!(keyword(tokens.first()), Keyword::CREATE | Keyword::ALTER) {
+        mark_sequence_names(&mut tokens);
         sort_identity_options(&mut tokens);
     }
     tokens
+}
+
+/// Moves SEQUENCE NAME from the options of identity columns into the name of their constraint.
+fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
+    for identity in (2..tokens.len()).rev() {
+        if !is_word(tokens.get(identity), "IDENTITY") || !is(tokens.get(identity + 1), &Token::LParen) {
+            continue;
+        }
+        let Some(close) = closing(tokens, identity + 1) else { continue };
+        let is_option = |at: &usize| is_word(tokens.get(*at), "SEQUENCE") && is_word(tokens.get(at + 1), "NAME");
+        let Some(option) = (identity..close).find(is_option) else { continue };
+        let mut last = option + 2;
+        while is(tokens.get(last + 1), &Token::Period) {
+            last += 2;
+        }
+        let Some(TokenWithSpan { token: Token::Word(name), span }) = tokens.get(last) else { continue };
+        let (mark, span) = (format!("{NAMED}{}", fold(&name.to_ident(*span))), *span);
+        let Some(generated) = (identity.saturating_sub(4)..identity).find(|at| is_word(tokens.get(*at), "GENERATED")) else { continue };
+        tokens.drain(option..=last);
+        // Of ALTER COLUMN … ADD GENERATED, `alter_table` has taken the name.
+        if !is_word(tokens.get(generated.wrapping_sub(1)), "ADD") {
+            // A name that the user gave the constraint is not kept in PostgreSQL either.
+            let begin = if is_word(tokens.get(generated.wrapping_sub(2)), "CONSTRAINT") { generated - 2 } else { generated };
+            tokens.splice(begin..generated, [word(span, "CONSTRAINT"), at(span, Token::make_word(&mark, Some('"')))]);
+        }
+    }
+}
+
+/// The name that SEQUENCE NAME gave, from the name of an identity column's constraint.
+pub(crate) fn sequence_name(constraint: &Ident) -> Option<&str> {
+    constraint.value.strip_prefix(NAMED)
 }
 
 /// AS IDENTITY (START WITH 5 INCREMENT BY 2): in the order that the parser wants.

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::SqlError;
 use crate::syntax::reader::Reader;
 use crate::syntax::words::{is_word, listed};
+use crate::syntax::{clauses, collations};
 
 #[derive(Clone, Debug)]
 pub(crate) struct CreateDomain {
@@ -63,6 +64,7 @@ pub(super) fn create_domain(reader: &mut Reader<'_>) -> Result<CreateDomain, Sql
     // The name by which its CHECKs know the value.
     let value = TokenWithSpan::wrap(Token::make_word("value", None));
     let column = reader.parsed_after(vec![value], |parser| parser.parse_column_def())?;
+    clauses::check_column(&column)?;
     Ok(CreateDomain { name, column })
 }
 
@@ -76,7 +78,7 @@ pub(super) fn alter_domain(reader: &mut Reader<'_>) -> Result<DomainAction, SqlE
     } else if reader.words(&["DROP", "NOT", "NULL"]) {
         DomainAction::DropNotNull
     } else if reader.words(&["SET", "DEFAULT"]) {
-        DomainAction::SetDefault(Some(reader.parsed(|parser| parser.parse_expr())?))
+        DomainAction::SetDefault(Some(reader.expression()?))
     } else if reader.words(&["DROP", "DEFAULT"]) {
         DomainAction::SetDefault(None)
     } else if reader.word("ADD") {
@@ -86,6 +88,7 @@ pub(super) fn alter_domain(reader: &mut Reader<'_>) -> Result<DomainAction, SqlE
         });
         match declared? {
             (Some(TableConstraint::Check(check)), not_valid) => {
+                clauses::check_condition(&check)?;
                 DomainAction::AddCheck { name: check.name, condition: *check.expr, not_valid }
             }
             (Some(other), _) => return Err(SqlError::syntax(format!("constraint {other} is not possible for domains"))),
@@ -149,15 +152,14 @@ fn attribute(tokens: &[TokenWithSpan], is_alone: bool) -> Result<AttributeAction
     Ok(action)
 }
 
-/// Text is ordered by its bytes, whatever COLLATE says.
+/// The type of an attribute. Its COLLATE must name the order by bytes.
 fn attribute_type(reader: &mut Reader<'_>) -> Result<DataType, SqlError> {
-    reader.parsed(|parser| {
+    let (ty, collation) = reader.parsed(|parser| {
         let ty = parser.parse_data_type()?;
-        if parser.parse_keyword(Keyword::COLLATE) {
-            parser.parse_object_name(false)?;
-        }
-        Ok(ty)
-    })
+        Ok((ty, parser.parse_keyword(Keyword::COLLATE).then(|| parser.parse_object_name(false)).transpose()?))
+    })?;
+    collation.iter().try_for_each(collations::check)?;
+    clauses::check_type(&ty).map(|()| ty)
 }
 
 #[cfg(test)]

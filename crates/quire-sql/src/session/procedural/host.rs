@@ -26,6 +26,7 @@ use crate::session::procedural::statements::{bound, cast_to_named, declared, rep
 use crate::session::procedural::values::{from_array, retyped, to_array};
 use crate::session::transaction_block::Block;
 use crate::syntax::casts::ast_type;
+use crate::syntax::parse::TextSource;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
@@ -76,7 +77,7 @@ impl<'a> SessionHost<'a> {
         let prepared = match known {
             Some(prepared) => prepared,
             None => {
-                let text = Text::read(&sql(), Sql::Expression)?;
+                let text = Text::read(&sql(), Sql::Expression, TextSource::Stored)?;
                 let prepared = Prepared { references: vec![], plan: Arc::new(text) };
                 if self.session.procedural.own.len() >= OWN_MAX {
                     self.session.procedural.own.clear();

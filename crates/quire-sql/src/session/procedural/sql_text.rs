@@ -15,7 +15,7 @@ use crate::session::procedural::bound_values::with_values;
 use crate::session::procedural::compiled::Compiled;
 use crate::session::procedural::errors::inner_in;
 use crate::syntax::column_names::leading_select;
-use crate::syntax::parse::{self, Parsed};
+use crate::syntax::parse::{self, Parsed, TextSource};
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::syntax::queries;
 use crate::syntax::routines::RoutineStatement;
@@ -53,11 +53,11 @@ pub(crate) struct Text {
 
 impl Text {
     /// 42601 unless it is one statement.
-    pub(crate) fn read(sql: &str, kind: Sql) -> Result<Text, Error> {
+    pub(crate) fn read(sql: &str, kind: Sql, from: TextSource) -> Result<Text, Error> {
         let put_before = if kind == Sql::Expression { SELECT.len() } else { 0 };
         let text = if kind == Sql::Expression { format!("{SELECT}{sql}") } else { sql.to_string() };
         let source = SourceText::from(Arc::<str>::from(text));
-        let mut parsed = parse::split(&source).map_err(|error| inner_in(error.located_in(&source), sql, put_before))?;
+        let mut parsed = parse::split_from(&source, from).map_err(|error| inner_in(error.located_in(&source), sql, put_before))?;
         match (parsed.pop(), parsed.is_empty()) {
             (Some(parsed), true) => {
                 let origin = Origin { source: parsed.source.clone(), shown: sql.into(), put_before };
@@ -146,7 +146,7 @@ fn check(statement: &Statement) -> Result<(), Error> {
 impl StatementContext {
     /// Reads SQL of a function, and finds its variables.
     pub(crate) fn text_of(&self, sql: &str, kind: Sql, scope: &Scope, conflict: Conflict) -> Result<Prepared, Error> {
-        let mut text = Text::read(sql, kind)?;
+        let mut text = Text::read(sql, kind, TextSource::Stored)?;
         let (path, catalog) = (self.search_path(), self.cell.get().catalog);
         let resolver = Resolver { catalog: &catalog, search_path: &path };
         let found = match &mut text.parsed.command {

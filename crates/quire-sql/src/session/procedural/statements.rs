@@ -11,6 +11,7 @@ use crate::session::procedural::types::data_type;
 use crate::syntax::bound_parameters::replace;
 use crate::syntax::casts::{ast_type, cast};
 use crate::syntax::expressions::quoted;
+use crate::syntax::parse::TextSource;
 use crate::syntax::pg_statement::Command;
 use crate::syntax::tokens_subscripts::{PART, SLICE};
 
@@ -25,7 +26,7 @@ pub(super) fn bound(query: Query<'_>, values: &[Value]) -> Result<(Command, Orig
     let text = match query {
         Query::Prepared(prepared) => text_in(prepared)?,
         Query::Text(sql) => {
-            read = Text::read(sql, Sql::Statement)?;
+            read = Text::read(sql, Sql::Statement, TextSource::User)?;
             &read
         }
     };
@@ -34,7 +35,7 @@ pub(super) fn bound(query: Query<'_>, values: &[Value]) -> Result<(Command, Orig
 
 /// `SELECT expression`
 pub(super) fn selected(expr: Expr) -> Result<(Command, Origin), Error> {
-    let text = Text::read("$1", Sql::Expression)?;
+    let text = Text::read("$1", Sql::Expression, TextSource::Stored)?;
     let Command::Sql(statement) = text.command() else { return Err(Error::new("XX000", "a query has got lost")) };
     let mut statement = statement.clone();
     replace(statement.as_mut(), |_| expr.clone());

@@ -150,7 +150,7 @@ impl Known for KnownTo<'_> {
         if !self.checks {
             return Ok(());
         }
-        let Err(mut error) = Text::read(sql, kind) else { return Ok(()) };
+        let Err(mut error) = Text::read(sql, kind, parse::TextSource::User) else { return Ok(()) };
         // As a byte of the text.
         let place = error.inner.take().map(|(_, position)| position - 1);
         error.at = place.map(|place| sql.char_indices().nth(place).map_or(sql.len(), |(at, _)| at));

@@ -1,0 +1,59 @@
+//! Words that sqlparser reads without a trace in the syntax tree, and words that Quire's respelling uses as marks. Only the tokens show them.
+
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::SqlError;
+use crate::syntax::clauses::syntax_error;
+use crate::syntax::words::{is, is_word, keyword};
+
+/// Checks one statement as the user wrote it, before it is respelled.
+pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
+    let first = keyword(tokens.first());
+    let refused = if first == Keyword::CREATE {
+        create_modifier(tokens).or_else(|| tokens.last().filter(|_| ends_in_clone(tokens)))
+    } else if first == Keyword::SHOW {
+        let is_name = |token: &&TokenWithSpan| matches!(token.token, Token::Word(_) | Token::Period);
+        global(tokens).or_else(|| tokens.iter().find(|token| !is_name(token)))
+    } else if matches!(first, Keyword::SET | Keyword::BEGIN | Keyword::START) {
+        // The level SNAPSHOT is the mark for DEFERRABLE.
+        global(tokens).or_else(|| second_of(tokens, |first, second| first == Keyword::LEVEL && second == Keyword::SNAPSHOT))
+    } else {
+        None
+    };
+    refused.map_or(Ok(()), |token| Err(syntax_error(&token.token).at_span(token.span)))
+}
+
+/// A word between CREATE and the kind of object that does not go with that kind, as in `CREATE TEMP INDEX`.
+fn create_modifier(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
+    let is_any = |at: usize, words: &[&str]| words.iter().any(|word| is_word(tokens.get(at), word));
+    let mut at = if is_any(1, &["OR"]) && is_any(2, &["REPLACE"]) { 3 } else { 1 };
+    let has_scope = is_any(at, &["LOCAL", "GLOBAL"]);
+    at += usize::from(has_scope);
+    let is_refused = if is_any(at, &["TEMP", "TEMPORARY"]) {
+        at += 1;
+        !is_any(at, &["TABLE", "VIEW", "RECURSIVE", "SEQUENCE"])
+    } else {
+        has_scope || is_any(at, &["OR", "TRANSIENT", "ALGORITHM", "DEFINER", "SQL"])
+    };
+    tokens.get(at).filter(|_| is_refused)
+}
+
+/// `CREATE TABLE a CLONE`: sqlparser drops the word when no name follows.
+fn ends_in_clone(tokens: &[TokenWithSpan]) -> bool {
+    keyword(tokens.last()) == Keyword::CLONE
+        && tokens.iter().any(|token| keyword(Some(token)) == Keyword::TABLE)
+        && !tokens.iter().any(|token| matches!(keyword(Some(token)), Keyword::AS | Keyword::TABLESPACE) || token.token == Token::LParen)
+}
+
+/// `SET GLOBAL …` and `SHOW GLOBAL …`. The name of a setting may begin with the word.
+fn global(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
+    let is_setting =
+        tokens.len() == 2 || is(tokens.get(2), &Token::Period) || is(tokens.get(2), &Token::Eq) || is_word(tokens.get(2), "TO");
+    tokens.get(1).filter(|token| matches!(keyword(Some(token)), Keyword::GLOBAL | Keyword::TERSE | Keyword::EXTERNAL) && !is_setting)
+}
+
+/// The second of two neighbouring keywords that meet a condition.
+fn second_of(tokens: &[TokenWithSpan], is_pair: impl Fn(Keyword, Keyword) -> bool) -> Option<&TokenWithSpan> {
+    tokens.windows(2).find(|pair| is_pair(keyword(pair.first()), keyword(pair.last())))?.last()
+}
