@@ -3,7 +3,7 @@
 //! DataFusion 55.2 (`SimplifyExpressions`) joins lists that a value is looked for in: of `i IN (1) AND i IN (2)` it makes false, of
 //! `i NOT IN (1) OR i NOT IN (2)` true. Both are NULL where `i` is, and a condition that is true in place of NULL gives rows. So it is given none
 //! that it would do this to: `NOT` is taken to the comparisons, of lists that must all have a value one is made here, and lists that must not
-//! have it are comparisons. It also takes `s ~ '.*'` for `s IS NOT NULL`.
+//! have it are comparisons.
 //!
 //! There, and in `s = 'a' AND s <> 'a'::varchar`, constants count as different if one has a note of its SQL type. So they are given none.
 
@@ -81,13 +81,13 @@ pub fn simplified(expr: Expr, schema: &DFSchema, simplifier: &ExprSimplifier) ->
     simplifier.simplify(if would_be_misread(&expr) { with_unknown(with_constants(expr, simplifier)?, schema)? } else { expr })
 }
 
-/// Whether some value is looked for in two lists, or is to be one constant and not another; or a text may be anything.
+/// Whether some value is looked for in two lists, or is to be one constant and not another.
 fn would_be_misread(expr: &Expr) -> bool {
     let mut subjects: HashSet<&Expr> = HashSet::new();
     let mut equal: HashMap<&Expr, bool> = HashMap::new();
     let mut is_misread = false;
     let seen = expr.apply(|expr| {
-        is_misread |= may_be_any_text(expr) || subject(expr).is_some_and(|subject| !subjects.insert(subject));
+        is_misread |= subject(expr).is_some_and(|subject| !subjects.insert(subject));
         is_misread |= with_constant(expr).is_some_and(|(subject, is_equal)| *equal.entry(subject).or_insert(is_equal) != is_equal);
         Ok(if is_misread { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
@@ -177,23 +177,6 @@ fn compared(expr: &Expr) -> Option<(&Expr, &Expr)> {
     }
 }
 
-/// `s ~ '.*'` and its kind: what the pattern is.
-fn pattern(expr: &Expr) -> Option<&Expr> {
-    match expr {
-        Expr::BinaryExpr(BinaryExpr { op: Operator::RegexMatch | Operator::RegexIMatch, right, .. }) => Some(right),
-        _ => None,
-    }
-}
-
-fn is_any_text(expr: &Expr) -> bool {
-    matches!(pattern(expr), Some(Expr::Literal(pattern, _)) if pattern.try_as_str().flatten() == Some(".*"))
-}
-
-/// Whether it is one, or is known to be one when constants are.
-fn may_be_any_text(expr: &Expr) -> bool {
-    is_any_text(expr) || pattern(expr).is_some_and(|pattern| !matches!(pattern, Expr::Literal(..)) && is_constant(pattern))
-}
-
 fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let changed = expr.transform_down(|expr| {
         let expr = match expr {
@@ -212,10 +195,6 @@ fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
                     list.into_iter().map(|value| Ok(subject.clone().not_eq(with_unknown(value, schema)?))).collect::<Result<_>>()?;
                 Transformed::new(joined(parts, Operator::And), true, TreeNodeRecursion::Jump)
             }
-            other if is_any_text(&other) => match other {
-                Expr::BinaryExpr(BinaryExpr { left, .. }) => Transformed::yes(left.is_not_null().or(unknown())),
-                other => Transformed::no(other),
-            },
             other => Transformed::no(other),
         })
     })?;

@@ -77,7 +77,7 @@ mod patterns;
 pub use patterns::{LIKE_PATTERN, SIMILAR_PATTERN, like_pattern, similar_pattern};
 mod regexp;
 pub(crate) use regexp::path_pattern;
-pub use regexp::{in_words as regexp_reason, is_own_pattern};
+pub use regexp::{REGEX_IMATCH, REGEX_MATCH};
 mod long_constant;
 pub use long_constant::{is_long, shared_constant};
 mod strings;
@@ -287,6 +287,7 @@ fn operators() -> Vec<ScalarUDF> {
         .chain(date_arithmetic::operators())
         .chain(arrays::operators())
         .chain(network::operators())
+        .chain(regexp::operators())
         .chain(ranges::operators())
         .chain(subscripts::udfs())
         .chain(json_parts::operators())

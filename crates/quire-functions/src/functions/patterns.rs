@@ -49,55 +49,81 @@ pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
 /// SIMILAR TO's pattern as a regular expression over the whole string. The part that `substring` is to give stands between two double quotes with
 /// the escape character before them, and becomes a group.
 pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
-    let (mut parts, mut characters) = (vec![String::new()], pattern.chars());
-    while let Some(c) = characters.next() {
-        let next = if Some(c) == escape { characters.next() } else { None };
-        if next == Some('"') {
-            parts.push(String::new());
-        } else if let Some(part) = parts.last_mut() {
-            part.extend([Some(c), next].into_iter().flatten());
-        }
-    }
-    let parts = parts.iter().map(|part| similar_part(part, escape)).collect::<Result<Vec<_>, _>>()?;
-    match parts.as_slice() {
-        [whole] => Ok(format!("^(?:{whole})$")),
+    let mut parts = similar_parts(pattern, escape).into_iter();
+    match (parts.next().unwrap_or_default(), parts.next(), parts.next(), parts.next()) {
+        (whole, None, ..) => Ok(format!("^(?:{})$", whole.greedy)),
         // What comes first is as short as it can be.
-        [before, wanted, after] => Ok(format!("^(?U:{before})({wanted})(?:{after})$")),
-        [before, wanted] => Ok(format!("^(?U:{before})({wanted})$")),
+        (before, Some(wanted), after, None) => {
+            Ok(format!("^(?:{})({})(?:{})$", before.lazy, wanted.greedy, after.unwrap_or_default().greedy))
+        }
         _ => Err(SqlError::new("2200C", "SQL regular expression may not contain more than two escape-double-quote separators")),
     }
 }
 
-fn similar_part(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
-    let mut out = String::new();
-    let mut in_brackets = false;
-    let mut characters = pattern.chars();
-    while let Some(c) = characters.next() {
-        if Some(c) == escape {
-            let next = characters.next().ok_or_else(|| SqlError::new("22025", "invalid escape string"))?;
-            out.push('\\');
-            out.push(next);
-            continue;
+/// A part of a SIMILAR TO pattern as a regular expression: with the quantifiers as written, and with each preferring the shortest match.
+#[derive(Default)]
+struct Part {
+    greedy: String,
+    lazy: String,
+    ends_in_quantifier: bool,
+}
+
+impl Part {
+    fn push(&mut self, text: &str) {
+        self.greedy.push_str(text);
+        self.lazy.push_str(text);
+        self.ends_in_quantifier = false;
+    }
+
+    fn push_quantifier(&mut self, text: &str) {
+        if self.ends_in_quantifier && text == "?" {
+            return self.greedy.push('?');
         }
+        self.push(text);
+        self.lazy.push('?');
+        self.ends_in_quantifier = true;
+    }
+}
+
+/// The parts between escaped double quotes.
+fn similar_parts(pattern: &str, escape: Option<char>) -> Vec<Part> {
+    let (mut parts, mut part) = (vec![], Part::default());
+    // The depth of brackets, as in `[[:alpha:]_]`, and the characters since the outermost: a `]` that comes first is a member.
+    let (mut depth, mut opening) = (0, 0);
+    let mut is_in_bound = false;
+    let mut characters = pattern.chars().peekable();
+    while let Some(c) = characters.next() {
+        let mut buffer = [0; 4];
+        let text: &str = c.encode_utf8(&mut buffer);
+        let is_first_member = depth == 1 && opening == 0;
+        opening += usize::from(c != '^' || !part.greedy.ends_with('['));
         match c {
-            '[' if !in_brackets => {
-                in_brackets = true;
-                out.push('[');
+            _ if Some(c) == escape => match characters.next() {
+                Some('"') if depth == 0 => parts.push(std::mem::take(&mut part)),
+                Some(next) => part.push(&format!("\\{next}")),
+                None => {}
+            },
+            '\\' => part.push(r"\\"),
+            '[' => {
+                (depth, opening) = (depth + 1, if depth == 0 { 0 } else { opening });
+                part.push(text);
             }
-            ']' if in_brackets => {
-                in_brackets = false;
-                out.push(']');
+            _ if depth > 0 => {
+                depth -= usize::from(c == ']' && !is_first_member);
+                part.push(text);
             }
-            c if in_brackets => out.push(c),
-            '%' => out.push_str("(?s:.*)"),
-            '_' => out.push_str("(?s:.)"),
-            '(' => out.push_str("(?:"),
-            '\\' | '.' | '^' | '$' => {
-                out.push('\\');
-                out.push(c);
+            '%' => part.push_quantifier(".*"),
+            '_' => part.push("."),
+            '(' => part.push("(?:"),
+            '.' | '^' | '$' => part.push(&format!("\\{c}")),
+            '*' | '+' | '?' => part.push_quantifier(text),
+            '}' if std::mem::take(&mut is_in_bound) => part.push_quantifier(text),
+            _ => {
+                is_in_bound |= c == '{' && characters.peek().is_some_and(char::is_ascii_digit);
+                part.push(text);
             }
-            c => out.push(c),
         }
     }
-    Ok(out)
+    parts.push(part);
+    parts
 }

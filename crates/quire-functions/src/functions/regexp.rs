@@ -17,17 +17,23 @@ use super::patterns::similar_pattern;
 use super::result_limits::Growing;
 use crate::SqlError;
 
-use expression::{Expression, Found, Reading};
+use expression::{Expression, Found};
 
 use Kind::{Int4, Text};
 
 mod backtracking;
 mod expression;
+mod operator;
+mod sets;
+mod syntax;
+
+pub(super) use operator::operators;
+pub use operator::{REGEX_IMATCH, REGEX_MATCH};
 
 /// Patterns that a process keeps, as many as a session of PostgreSQL; most take some ten kilobytes. Long ones are not kept.
 const RECENT_MAX: usize = 32;
 const RECENT_BYTES_MAX: usize = 1 << 10;
-/// A call of more rows compiles its own, for which it need not take turns with others.
+/// A call of more rows gets search caches of its own, so that it does not wait for other calls.
 const FEW_ROWS: usize = 64;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -85,8 +91,22 @@ fn lists_of_texts(_: &ReturnFieldArgs) -> Result<Field> {
     plain(DataType::List(Arc::new(Field::new("item", texts, true))))
 }
 
+/// The syntax that a pattern is written in.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Dialect {
+    /// PostgreSQL's own.
+    #[default]
+    Advanced,
+    /// POSIX's extended syntax.
+    Extended,
+    /// POSIX's basic syntax.
+    Basic,
+    /// Every character stands for itself.
+    Literal,
+}
+
 /// Options of one call.
-#[derive(Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Options {
     global: bool,
     insensitive: bool,
@@ -95,86 +115,66 @@ struct Options {
     /// `^` and `$` hold at lines.
     lines: bool,
     expanded: bool,
-    literal: bool,
+    dialect: Dialect,
 }
 
 impl Options {
+    /// Reads the flags argument of a function.
     fn parse(flags: &str) -> std::result::Result<Options, SqlError> {
         let mut options = Options::default();
         for flag in flags.chars() {
+            let refused = || SqlError::new("22023", format!("invalid regular expression option: \"{flag}\""));
             match flag {
                 'g' => options.global = true,
-                'i' => options.insensitive = true,
-                'c' => options.insensitive = false,
-                'm' | 'n' => (options.dot_stops, options.lines) = (true, true),
-                's' => (options.dot_stops, options.lines) = (false, false),
-                'p' => (options.dot_stops, options.lines) = (true, false),
-                'w' => (options.dot_stops, options.lines) = (false, true),
-                'x' => options.expanded = true,
-                't' => options.expanded = false,
-                'q' => options.literal = true,
-                'a' | 'e' | 'b' => {}
-                other => return Err(SqlError::new("22023", format!("invalid regular expression option: \"{other}\""))),
+                // In PostgreSQL only the embedded `(?e)` selects the extended syntax.
+                'e' => options.dialect = Dialect::Basic,
+                _ => options.set(flag).ok_or_else(refused)?,
             }
         }
         Ok(options)
     }
-}
 
-/// A pattern in the crate's spelling.
-fn spelled(pattern: &str) -> String {
-    let pattern = pattern.strip_prefix("***:").unwrap_or(pattern);
-    let mut out = String::with_capacity(pattern.len());
-    let mut chars = pattern.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            out.push(c);
-            continue;
+    /// Applies one option letter. `None` if the letter is no option.
+    fn set(&mut self, letter: char) -> Option<()> {
+        match letter {
+            'i' => self.insensitive = true,
+            'c' => self.insensitive = false,
+            'm' | 'n' => (self.dot_stops, self.lines) = (true, true),
+            's' => (self.dot_stops, self.lines) = (false, false),
+            'p' => (self.dot_stops, self.lines) = (true, false),
+            'w' => (self.dot_stops, self.lines) = (false, true),
+            'x' => self.expanded = true,
+            't' => self.expanded = false,
+            'q' => self.dialect = Dialect::Literal,
+            'e' => self.dialect = Dialect::Extended,
+            'b' => self.dialect = Dialect::Basic,
+            _ => return None,
         }
-        match chars.next() {
-            // Ends of words.
-            Some('m') => out.push_str(r"\b{start}"),
-            Some('M') => out.push_str(r"\b{end}"),
-            Some('y') => out.push_str(r"\b"),
-            Some('Y') => out.push_str(r"\B"),
-            Some('Z') => out.push_str(r"\z"),
-            // A character that needs no escape, and that the crate would not take escaped.
-            Some(c) if !c.is_ascii_alphanumeric() && !regex::escape(&c.to_string()).starts_with('\\') => out.push(c),
-            Some(c) => {
-                out.push('\\');
-                out.push(c);
-            }
-            None => out.push('\\'),
-        }
+        Some(())
     }
-    out.replace("[[:<:]]", r"\b{start}").replace("[[:>:]]", r"\b{end}")
 }
 
-fn compile(pattern: &str, options: &Options) -> std::result::Result<Expression, SqlError> {
-    let text = match (options.literal, pattern.strip_prefix("***=")) {
-        (true, _) => regex::escape(pattern),
-        (false, Some(literal)) => regex::escape(literal),
-        (false, None) => spelled(pattern),
-    };
-    let Options { insensitive, dot_stops, lines, expanded, .. } = *options;
-    Expression::new(&text, Reading { insensitive, dot_matches_line_end: !dot_stops, lines, expanded })
+fn compile(pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
+    Expression::new(&syntax::translate(pattern, options)?)
 }
 
-/// The same, kept for the next call: a function or a trigger makes one for each row.
-fn recent(pattern: &str, flags: &str, options: &Options) -> std::result::Result<Expression, SqlError> {
-    static RECENT: LazyLock<Mutex<HashMap<(String, String), Expression>>> = LazyLock::new(Mutex::default);
-    let key = (pattern.to_string(), flags.to_string());
-    if let Some(known) = RECENT.lock().get(&key) {
-        return Ok(known.clone());
+/// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
+fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
+    static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);
+    if pattern.len() > RECENT_BYTES_MAX {
+        return compile(pattern, options);
+    }
+    let key = (pattern.to_string(), options);
+    let cached = RECENT.lock().get(&key).cloned();
+    if let Some(cached) = cached {
+        return Ok(if call.rows > FEW_ROWS { cached.with_own_caches() } else { cached });
     }
     let compiled = compile(pattern, options)?;
-    if pattern.len() + flags.len() <= RECENT_BYTES_MAX {
-        let mut recent = RECENT.lock();
-        if recent.len() >= RECENT_MAX {
-            recent.clear();
-        }
-        recent.insert(key, compiled.clone());
+    let mut recent = RECENT.lock();
+    if recent.len() >= RECENT_MAX {
+        recent.clear();
     }
+    recent.insert(key, compiled.clone());
     Ok(compiled)
 }
 
@@ -191,7 +191,7 @@ impl Compiled {
         if let Some(known) = self.0.get(&key) {
             return known.is_match(text);
         }
-        let regex = compile(pattern, &Options::parse(if insensitive { "i" } else { "" })?)?;
+        let regex = compile(pattern, Options { insensitive, ..Options::default() })?;
         if self.0.len() < Self::KEPT_MAX {
             self.0.insert(key, regex.clone());
         }
@@ -205,40 +205,18 @@ pub(crate) fn path_pattern(pattern: &str, flags: &str) -> std::result::Result<Re
     if has('x') && !has('q') {
         return Err(SqlError::new("0A000", "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
     }
-    let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), literal: has('q'), ..Options::default() };
-    compile(pattern, &options).and_then(Expression::into_regex)
+    let dialect = if has('q') { Dialect::Literal } else { Dialect::Advanced };
+    let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, ..Options::default() };
+    compile(pattern, options).and_then(Expression::into_regex)
 }
 
-/// 2201B, in Postgres' words where there are some.
-fn refused(error: &regex::Error) -> SqlError {
-    let text = error.to_string();
-    let reason = text.lines().last().unwrap_or(&text).trim_start_matches("error: ").to_string();
-    if matches!(error, regex::Error::CompiledTooBig(_)) {
-        return SqlError::new("2201B", "invalid regular expression: regular expression is too complex");
-    }
-    let words = in_words(&reason);
-    SqlError::new("2201B", format!("invalid regular expression: {words}"))
+/// 2201B.
+fn invalid(reason: &str) -> SqlError {
+    SqlError::new("2201B", format!("invalid regular expression: {reason}"))
 }
 
-/// Whether `~` takes a pattern that only these functions read as PostgreSQL does.
-pub fn is_own_pattern(pattern: &str) -> bool {
-    let escapes =
-        pattern.as_bytes().windows(2).any(|pair| pair[0] == b'\\' && (b"mMyYZ".contains(&pair[1]) || (b'1'..=b'9').contains(&pair[1])));
-    // The planner makes LIKE of simple ones, and forgets that a backslash means something there.
-    escapes || [r"\\", "(?=", "(?!", "(?<", "***", "[[:<:]]", "[[:>:]]"].iter().any(|mark| pattern.contains(mark))
-}
-
-/// What Postgres says of a pattern that does not compile, for the crate's reason.
-pub fn in_words(reason: &str) -> &str {
-    match reason {
-        r if r.contains("unclosed group") || r.contains("unopened group") => "parentheses () not balanced",
-        r if r.contains("unclosed character class") => "brackets [] not balanced",
-        r if r.contains("repetition operator missing") => "quantifier operand invalid",
-        r if r.contains("repetition quantifier") || r.contains("unclosed counted repetition") => "invalid repetition count(s)",
-        r if r.contains("escape") => "invalid escape \\ sequence",
-        r if r.contains("range") => "invalid character range",
-        r => r,
-    }
+fn too_complex() -> SqlError {
+    invalid("regular expression is too complex")
 }
 
 /// What the rows of one call share: nearly always they have one pattern, which is compiled once.
@@ -267,7 +245,7 @@ impl<'a> Patterns<'a> {
             let error = SqlError::new("22023", format!("{}() does not support the \"global\" option", self.name));
             return Err(if self.name == "regexp_match" { error.with_hint("Use the regexp_matches function instead.") } else { error });
         }
-        let regex = if self.call.rows <= FEW_ROWS { recent(pattern, flags, &options)? } else { compile(pattern, &options)? };
+        let regex = for_call(self.call, pattern, options)?;
         *last = Some((pattern.to_string(), flags.to_string(), regex.clone(), options.global));
         Ok((regex, options.global))
     }
@@ -496,7 +474,7 @@ pub(super) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
                 if escape.chars().nth(1).is_some() {
                     return Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character."));
                 }
-                compile(&similar_pattern(pattern, escape.chars().next())?, &Options::parse("")?)?
+                for_call(call, &similar_pattern(pattern, escape.chars().next())?, Options::default())?
             }
         };
         let found = regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1)).map(str::to_string));

@@ -214,8 +214,8 @@ fn one(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> f64 {
                 Some(_) => nested(predicate),
                 None => UNKNOWN,
             },
-            Operator::LikeMatch | Operator::ILikeMatch | Operator::RegexMatch | Operator::RegexIMatch => LIKE_CONTAINS,
-            Operator::NotLikeMatch | Operator::NotILikeMatch | Operator::RegexNotMatch | Operator::RegexNotIMatch => 1.0 - LIKE_CONTAINS,
+            Operator::LikeMatch | Operator::ILikeMatch => LIKE_CONTAINS,
+            Operator::NotLikeMatch | Operator::NotILikeMatch => 1.0 - LIKE_CONTAINS,
             _ => UNKNOWN,
         },
         Expr::Not(expr) | Expr::IsFalse(expr) | Expr::IsNotTrue(expr) => 1.0 - nested(expr),
@@ -235,6 +235,7 @@ fn one(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> f64 {
             let inside = share(list.iter().map(|value| equal(expr, value, schema, input)).sum());
             if *negated { 1.0 - inside } else { inside }
         }
+        Expr::ScalarFunction(call) if matches!(call.name(), "quire_regex_match" | "quire_regex_imatch") => LIKE_CONTAINS,
         Expr::ScalarFunction(call) => match among(call) {
             Some((value, items, negated)) => {
                 let distinct = column(value, schema, input).map_or(items / UNKNOWN_EQUAL, |column| column.distinct);

@@ -278,7 +278,6 @@ const RUNNING: &[(&str, &str, &str)] = &[
     ("negative substring length", "22011", "negative substring length not allowed"),
     ("field position must not be zero", "22023", "field position must not be zero"),
     ("like pattern: compiled regex exceeds", "54001", "LIKE pattern is too complex"),
-    ("regex parse error", "2201B", ""),
     ("square root of a negative", "2201F", "cannot take square root of a negative number"),
     ("was not provided a value for execution", "42P02", ""),
 ];
@@ -286,10 +285,6 @@ const RUNNING: &[(&str, &str, &str)] = &[
 fn known(table: &[(&str, &'static str, &str)], message: &str) -> Option<SqlError> {
     let lower = message.to_lowercase();
     let (_, code, words) = table.iter().find(|(part, ..)| lower.contains(part))?;
-    if *code == "2201B" {
-        let reason = message.lines().last().unwrap_or(message).trim_start_matches("error: ");
-        return Some(SqlError::new(code, format!("invalid regular expression: {}", quire_functions::functions::regexp_reason(reason))));
-    }
     Some(SqlError::new(code, if words.is_empty() { message } else { words }))
 }
 

@@ -10,7 +10,7 @@ use datafusion::common::{DFSchema, DataFusionError, Result};
 use datafusion::functions::string;
 use datafusion::logical_expr::expr::{Like, ScalarFunction};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, WindowFunctionDefinition, cast, lit};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, WindowFunctionDefinition, cast, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{self, CAST, citext_extreme, citext_key, over_frames};
 use quire_optimizer::{contains_node, has_expression};
@@ -139,16 +139,8 @@ fn changed(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::Like(like) if !like.case_insensitive && is_citext(&like.expr, schema) => {
             Transformed::yes(Expr::Like(Like { case_insensitive: true, ..like }))
         }
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-            let insensitive = match op {
-                Operator::RegexMatch => Some(Operator::RegexIMatch),
-                Operator::RegexNotMatch => Some(Operator::RegexNotIMatch),
-                _ => None,
-            };
-            match insensitive.filter(|_| is_citext(&left, schema)) {
-                Some(op) => Transformed::yes(Expr::BinaryExpr(BinaryExpr { left, op, right })),
-                None => Transformed::no(Expr::BinaryExpr(BinaryExpr { left, op, right })),
-            }
+        Expr::ScalarFunction(call) if call.name() == functions::REGEX_MATCH && is_citext(&call.args[0], schema) => {
+            Transformed::yes(functions::operator_call(functions::REGEX_IMATCH, call.args))
         }
         Expr::AggregateFunction(mut call) => {
             let extreme = extreme(call.func.name(), call.params.args.first(), schema);

@@ -7,7 +7,7 @@ use datafusion::logical_expr::planner::{PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ReturnFieldArgs};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use quire_functions::functions::{self, is_exact, shown_type, sql_error};
+use quire_functions::functions::{self, REGEX_IMATCH, REGEX_MATCH, is_exact, shown_type, sql_error};
 use quire_types::{RangeOver, SqlType};
 
 use crate::SqlError;
@@ -207,4 +207,17 @@ pub(super) fn typed(side: &Side, ty: SqlType) -> Expr {
     }
     let name = Expr::Literal(ScalarValue::Utf8(Some(ty.name())), None);
     Expr::ScalarFunction(ScalarFunction::new_udf(functions::cast_udf().into(), vec![side.expr.clone(), name]))
+}
+
+/// The function that `~`, `~*`, `!~` or `!~*` of texts is planned as, and whether the operator negates it.
+pub(super) fn regex_function(op: &BinaryOperator, operands: [&Expr; 2], schema: &DFSchema) -> Option<(&'static str, bool)> {
+    let planned = match op {
+        BinaryOperator::PGRegexMatch => (REGEX_MATCH, false),
+        BinaryOperator::PGRegexIMatch => (REGEX_IMATCH, false),
+        BinaryOperator::PGRegexNotMatch => (REGEX_MATCH, true),
+        BinaryOperator::PGRegexNotIMatch => (REGEX_IMATCH, true),
+        _ => return None,
+    };
+    let is_of_other_type = |operand: &Expr| operand.get_type(schema).is_ok_and(|ty| !ty.is_string() && !ty.is_null());
+    (!operands.into_iter().any(is_of_other_type)).then_some(planned)
 }

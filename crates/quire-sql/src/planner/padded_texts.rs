@@ -14,7 +14,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, WindowFunctionDefinition, lit,
 };
-use quire_functions::functions::{cast_udf, over_frames, padded_extreme, with_blanks};
+use quire_functions::functions::{REGEX_IMATCH, REGEX_MATCH, cast_udf, over_frames, padded_extreme, with_blanks};
 use quire_optimizer::{contains_node, has_expression};
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -122,12 +122,12 @@ fn changed(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_changed = match &mut expr {
         Expr::Like(like) => !is_blind(&like.pattern) && pad(&mut like.expr, schema),
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
-            Operator::RegexMatch | Operator::RegexIMatch | Operator::RegexNotMatch | Operator::RegexNotIMatch => pad(left, schema),
             Operator::Eq | Operator::NotEq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => {
                 trim(vec![left, right], schema)
             }
             _ => trim(compared(&mut expr), schema),
         },
+        Expr::ScalarFunction(call) if [REGEX_MATCH, REGEX_IMATCH].contains(&call.name()) => pad(&mut call.args[0], schema),
         Expr::ScalarFunction(call) if OF_OUTPUTS.contains(&call.func.name()) => {
             let values = call.args.iter_mut().skip(usize::from(call.func.name() != "concat"));
             values.map(|value| usize::from(pad(value, schema))).sum::<usize>() > 0

@@ -24,7 +24,7 @@ use crate::SqlError;
 use crate::planner::constant_types::quotient;
 use crate::planner::operands::{
     Kind, Planned, Side, is_of_session, is_untyped, left_to_planner, no_choice, no_operator, of_type, operand_field, operator_of,
-    parameter, typed,
+    parameter, regex_function, typed,
 };
 use crate::planner::{
     citext, composites, exact_operands, geometry_operators, hstore_operators, jsonb_operators, range_operators, text_search_operators,
@@ -77,6 +77,10 @@ impl ExprPlanner for PgOperators {
                 Ok(DataType::Time64(_)) => operator_call(functions::INTERVAL_ADDEND, vec![as_type(left, SqlType::Interval)]),
                 _ => left,
             }));
+        }
+        if let Some((function, is_negated)) = regex_function(&op, [&left, &right], schema) {
+            let matches = operator_call(function, vec![left, right]);
+            return Ok(PlannerResult::Planned(if is_negated { !matches } else { matches }));
         }
         let Some(kind) = Kind::of(&op) else { return left_to_planner(RawBinaryExpr { op, left, right }, schema) };
         let (left, right) = (folded(left)?, folded(right)?);

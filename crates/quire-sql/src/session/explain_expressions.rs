@@ -15,7 +15,7 @@ use crate::syntax::column_names::unmarked;
 use crate::values;
 
 /// Functions that operators are planned as.
-const OPERATORS: [(&str, &str); 14] = [
+const OPERATORS: [(&str, &str); 16] = [
     ("quire_array_contains", "@>"),
     ("quire_array_overlaps", "&&"),
     ("quire_json_get", "->"),
@@ -30,6 +30,8 @@ const OPERATORS: [(&str, &str); 14] = [
     ("quire_jsonb_has_any", "?|"),
     ("quire_jsonb_path_exists", "@?"),
     ("quire_jsonb_path_match", "@@"),
+    ("quire_regex_match", "~"),
+    ("quire_regex_imatch", "~*"),
 ];
 
 pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {

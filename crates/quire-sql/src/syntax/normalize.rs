@@ -186,7 +186,6 @@ impl VisitorMut for Rewriter {
             *expr = call("row", std::mem::take(items));
         }
         outer_columns::name(expr, &self.relations);
-        operator_forms::match_own_patterns(expr);
         self.calls_users |= matches!(&*expr, Expr::Function(call) if user_calls::called(&call.name).is_some());
         self.needs_operators |= array_forms::needs_operator(expr);
         if let Err(error) = expression(expr, self.relations.len() <= 1) {

@@ -1,13 +1,11 @@
 //! Operators that the planner does not know.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArguments, ObjectNamePart, UnaryOperator, Value, ValueWithSpan};
-use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, is_own_pattern, like_pattern, similar_pattern};
-use quire_types::SqlType;
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArguments, ObjectNamePart, Value, ValueWithSpan};
+use quire_functions::functions::{LIKE_PATTERN, SIMILAR_PATTERN, like_pattern, similar_pattern};
 
 use crate::SqlError;
 use crate::syntax::array_subqueries::array_of;
 use crate::syntax::ast::call;
-use crate::syntax::casts::cast_parts;
 use crate::syntax::collations;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
@@ -56,41 +54,6 @@ pub(crate) fn rewrite(expr: &mut Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
         _ => {}
     }
     Ok(())
-}
-
-/// Writes `x ~ '(?=a)'` as a call of the function that knows look-around, back references, and the escapes that only PostgreSQL has.
-/// In other patterns the dot is told to match the end of a line, too.
-pub(crate) fn match_own_patterns(expr: &mut Expr) {
-    use BinaryOperator::{PGRegexIMatch, PGRegexMatch, PGRegexNotIMatch, PGRegexNotMatch};
-    let Expr::BinaryOp { left, op: op @ (PGRegexMatch | PGRegexIMatch | PGRegexNotMatch | PGRegexNotIMatch), right } = expr else { return };
-    let written = written_text(right);
-    if !written.as_deref().is_some_and(is_own_pattern) {
-        const DOT_MATCHES_ALL: &str = "(?s)";
-        match written {
-            Some(pattern) if pattern.contains('.') => **right = text(format!("{DOT_MATCHES_ALL}{pattern}")),
-            Some(_) => {}
-            None => {
-                let (flag, pattern) = (Box::new(text(DOT_MATCHES_ALL.into())), Box::new(Expr::Nested(right.clone())));
-                **right = Expr::Nested(Box::new(Expr::BinaryOp { left: flag, op: BinaryOperator::StringConcat, right: pattern }));
-            }
-        }
-        return;
-    }
-    let flags = if matches!(op, PGRegexIMatch | PGRegexNotIMatch) { "i" } else { "" };
-    let matched = call("regexp_like", vec![left.as_ref().clone(), right.as_ref().clone(), text(flags.into())]);
-    *expr = match op {
-        PGRegexMatch | PGRegexIMatch => matched,
-        _ => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(matched) },
-    };
-}
-
-/// A constant in quotes, also as dumps write it: `'a'::text`.
-fn written_text(expr: &Expr) -> Option<String> {
-    match expr {
-        Expr::Value(value) => value.clone().into_string(),
-        Expr::Nested(inner) => written_text(inner),
-        _ => cast_parts(expr).filter(|(_, ty)| *ty == Some(SqlType::Text)).and_then(|(inner, _)| written_text(inner)),
-    }
 }
 
 /// Operators that are LIKE and ILIKE under another name.

@@ -4,10 +4,11 @@
 //! goes deeper with the length of a text. Of several matches at a place it gives the one that it comes to first.
 
 use std::ops::Range;
+use std::sync::Arc;
 
-use regex_syntax::hir::{Class, HirKind};
-
-use super::expression::Reading;
+use super::sets::{contains, is_word, ranges_of};
+use super::syntax::Translated;
+use super::{invalid, too_complex};
 use crate::SqlError;
 
 /// Steps of one search: a tenth of a second. A pattern may have more ways through a text than there is time for.
@@ -20,7 +21,7 @@ const DEPTH_MAX: usize = 100;
 #[derive(Clone)]
 enum Step {
     /// A character out of these.
-    One(Vec<(char, char)>),
+    One(Arc<[(char, char)]>),
     /// Goes on at the first, or at the second if that leads nowhere.
     Fork(usize, usize),
     Jump(usize),
@@ -69,32 +70,21 @@ enum Left {
 /// A note that was not made.
 const NOWHERE: usize = usize::MAX;
 
-fn invalid(reason: &str) -> SqlError {
-    SqlError::new("2201B", format!("invalid regular expression: {reason}"))
-}
-
 struct Reader<'p> {
     rest: &'p str,
-    reading: Reading,
     steps: Vec<Step>,
     groups: usize,
     notes: usize,
-    /// Groups in look-around are for nobody.
-    captures: bool,
     depth: usize,
 }
 
 impl Program {
-    /// Of a pattern in the regex crate's spelling.
-    pub(super) fn new(pattern: &str, reading: Reading) -> Result<Program, SqlError> {
-        let groups = 1 + pattern.matches('(').count();
-        let mut reader = Reader { rest: pattern, reading, steps: vec![], groups: 1, notes: 2 * groups, captures: true, depth: 0 };
+    pub(super) fn new(translated: &Translated) -> Result<Program, SqlError> {
+        let groups = 1 + translated.pattern.matches('(').count();
+        let mut reader = Reader { rest: &translated.pattern, steps: vec![], groups: 1, notes: 2 * groups, depth: 0 };
         reader.alternatives()?;
-        if !reader.rest.is_empty() {
-            return Err(invalid("parentheses () not balanced"));
-        }
         reader.push(Step::Done)?;
-        Ok(Program { steps: reader.steps, groups: reader.groups, notes: reader.notes, insensitive: reading.insensitive })
+        Ok(Program { steps: reader.steps, groups: reader.groups, notes: reader.notes, insensitive: translated.is_insensitive })
     }
 
     /// The groups of the first match from a byte on, the whole of it first. 54001 when it is not found in time.
@@ -130,7 +120,7 @@ impl Program {
             let next = match &self.steps[step] {
                 Step::Done if must_end.is_none_or(|end| end == at) => return Ok(Some(at)),
                 Step::Done => None,
-                Step::One(set) => text[at..].chars().next().filter(|c| has(set, *c)).map(|c| (step + 1, at + c.len_utf8())),
+                Step::One(set) => text[at..].chars().next().filter(|c| contains(set, *c)).map(|c| (step + 1, at + c.len_utf8())),
                 Step::Fork(first, second) => {
                     left.push(Left::Way { step: *second, at });
                     Some((*first, at))
@@ -191,15 +181,9 @@ impl Program {
     }
 }
 
-fn has(set: &[(char, char)], c: char) -> bool {
-    let at = set.partition_point(|(_, last)| *last < c);
-    set.get(at).is_some_and(|(first, _)| *first <= c)
-}
-
 fn holds(assertion: Assertion, text: &str, at: usize) -> bool {
-    let is_word = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
     let (before, after) = (text[..at].chars().next_back(), text[at..].chars().next());
-    let (from_word, to_word) = (is_word(before), is_word(after));
+    let (from_word, to_word) = (before.is_some_and(is_word), after.is_some_and(is_word));
     match assertion {
         Assertion::Start => before.is_none(),
         Assertion::End => after.is_none(),
@@ -215,7 +199,7 @@ fn holds(assertion: Assertion, text: &str, at: usize) -> bool {
 impl Reader<'_> {
     fn push(&mut self, step: Step) -> Result<usize, SqlError> {
         if self.steps.len() >= PROGRAM_MAX {
-            return Err(invalid("regular expression is too complex"));
+            return Err(too_complex());
         }
         self.steps.push(step);
         Ok(self.steps.len() - 1)
@@ -248,19 +232,9 @@ impl Reader<'_> {
 
     /// An atom with what says how often it comes.
     fn repeated(&mut self) -> Result<(), SqlError> {
-        if self.reading.expanded {
-            self.rest = self.rest.trim_start();
-            if self.rest.starts_with('#') {
-                self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
-                return Ok(());
-            }
-            if self.rest.is_empty() || self.rest.starts_with(['|', ')']) {
-                return Ok(());
-            }
-        }
         let first = self.steps.len();
         self.atom()?;
-        let Some((least, most)) = self.quantifier()? else { return Ok(()) };
+        let Some((least, most)) = self.quantifier() else { return Ok(()) };
         let is_lazy = self.take("?");
         let atom = self.steps.split_off(first);
         let fork = |way: usize, end: usize| if is_lazy { Step::Fork(end, way) } else { Step::Fork(way, end) };
@@ -308,33 +282,24 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn quantifier(&mut self) -> Result<Option<(u32, Option<u32>)>, SqlError> {
+    /// The least and the largest count of a repetition.
+    fn quantifier(&mut self) -> Option<(u32, Option<u32>)> {
         for (mark, times) in [("*", (0, None)), ("+", (1, None)), ("?", (0, Some(1)))] {
             if self.take(mark) {
-                return Ok(Some(times));
+                return Some(times);
             }
         }
-        if !self.take("{") {
-            return Ok(None);
-        }
-        let wrong = || invalid("invalid repetition count(s)");
-        let (times, rest) = self.rest.split_once('}').ok_or_else(wrong)?;
+        let (times, rest) = self.rest.strip_prefix('{')?.split_once('}')?;
         self.rest = rest;
-        let number = |digits: &str| digits.trim().parse::<u32>().ok().filter(|times| *times <= 255).ok_or_else(wrong);
-        let (least, most) = match times.split_once(',') {
-            Some((least, "")) => (number(least)?, None),
-            Some((least, most)) => (number(least)?, Some(number(most)?)),
-            None => (number(times)?, Some(number(times)?)),
-        };
-        if most.is_some_and(|most| most < least) { Err(wrong()) } else { Ok(Some((least, most))) }
+        let (least, most) = times.split_once(',').unwrap_or((times, times));
+        Some((least.parse().ok()?, most.parse().ok()))
     }
 
     fn atom(&mut self) -> Result<(), SqlError> {
         use Assertion::{End, LineEnd, LineStart, NoWord, Start, Word, WordEnd, WordStart};
-        let lines = self.reading.lines;
         let assertions = [
-            ("^", if lines { LineStart } else { Start }),
-            ("$", if lines { LineEnd } else { End }),
+            ("(?m:^)", LineStart),
+            ("(?m:$)", LineEnd),
             (r"\A", Start),
             (r"\z", End),
             (r"\b{start}", WordStart),
@@ -350,9 +315,7 @@ impl Reader<'_> {
         for (mark, is_ahead, is_negated) in [("(?=", true, false), ("(?!", true, true), ("(?<=", false, false), ("(?<!", false, true)] {
             if self.take(mark) {
                 let look = self.push(Step::Done)?;
-                let captures = std::mem::replace(&mut self.captures, false);
                 self.group()?;
-                self.captures = captures;
                 self.push(Step::Done)?;
                 self.steps[look] = Step::Look { is_ahead, is_negated, next: self.steps.len() };
                 return Ok(());
@@ -361,90 +324,55 @@ impl Reader<'_> {
         if self.take("(?:") {
             return self.group();
         }
-        if self.rest.starts_with("(?") {
-            return Err(SqlError::unsupported("options within a regular expression with look-around or back references"));
-        }
         if self.take("(") {
-            if !self.captures {
-                return self.group();
-            }
             let group = self.groups;
             self.groups += 1;
             self.push(Step::Note(2 * group))?;
             self.group()?;
             return self.push(Step::Note(2 * group + 1)).map(drop);
         }
-        if let [b'\\', digit @ b'1'..=b'9', ..] = self.rest.as_bytes() {
-            let group = usize::from(digit - b'0');
-            self.rest = &self.rest[2..];
-            if group >= self.groups {
-                return Err(invalid("invalid backreference number"));
-            }
+        if let Some((number, rest)) = self.rest.strip_prefix(r"\k<").and_then(|rest| rest.split_once('>')) {
+            self.rest = rest;
+            let group = number.parse().ok().filter(|group| *group < self.groups).ok_or_else(|| invalid("invalid backreference number"))?;
             return self.push(Step::Again(group)).map(drop);
         }
-        let set = self.set()?;
-        self.push(Step::One(set)).map(drop)
+        let (set, rest) = self.rest.split_at(set_length(self.rest));
+        self.rest = rest;
+        self.push(Step::One(ranges_of(set).into())).map(drop)
     }
 
     fn group(&mut self) -> Result<(), SqlError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(invalid("regular expression is too complex"));
+            return Err(too_complex());
         }
         self.alternatives()?;
         self.depth -= 1;
         if self.take(")") { Ok(()) } else { Err(invalid("parentheses () not balanced")) }
     }
-
-    /// The characters that the next part stands for, as the regex crate reads it.
-    fn set(&mut self) -> Result<Vec<(char, char)>, SqlError> {
-        let mut chars = self.rest.chars();
-        let length = match chars.next() {
-            Some('[') => bracket(self.rest).ok_or_else(|| invalid("brackets [] not balanced"))?,
-            Some('\\') => 1 + chars.next().ok_or_else(|| invalid("invalid escape \\ sequence"))?.len_utf8(),
-            Some('*' | '+' | '?' | '{') => return Err(invalid("quantifier operand invalid")),
-            Some(c) => c.len_utf8(),
-            None => return Ok(vec![]),
-        };
-        let (source, rest) = self.rest.split_at(length);
-        self.rest = rest;
-        let mut parser = regex_syntax::ParserBuilder::new();
-        parser.case_insensitive(self.reading.insensitive).dot_matches_new_line(self.reading.dot_matches_line_end);
-        let parsed = parser.build().parse(source).map_err(|_| invalid("invalid escape \\ sequence"))?;
-        match parsed.kind() {
-            HirKind::Class(Class::Unicode(class)) => Ok(class.iter().map(|range| (range.start(), range.end())).collect()),
-            HirKind::Class(Class::Bytes(class)) => Ok(class.iter().map(|range| (range.start().into(), range.end().into())).collect()),
-            HirKind::Literal(literal) => Ok(String::from_utf8_lossy(&literal.0).chars().map(|c| (c, c)).collect()),
-            _ => Err(invalid("invalid escape \\ sequence")),
-        }
-    }
 }
 
-/// The length of the set that a text begins with: `[^]a[:digit:]]`.
-fn bracket(text: &str) -> Option<usize> {
-    let inner = text.strip_prefix("[^").or_else(|| text.strip_prefix('['))?;
-    let mut at = text.len() - inner.len();
-    // In first place it is a character of the set.
-    at += usize::from(inner.starts_with(']'));
-    while let Some(c) = text[at..].chars().next() {
-        match c {
-            ']' => return Some(at + 1),
-            '\\' => at += 1 + text[at + 1..].chars().next()?.len_utf8(),
-            '[' if text[at..].starts_with("[:") => at += text[at..].find(":]")? + 2,
-            c => at += c.len_utf8(),
-        }
+/// The length of the character or set that a translated pattern begins with: `a`, `\x{2E}` or `[^[0-9]a]`.
+fn set_length(pattern: &str) -> usize {
+    if pattern.starts_with('\\') {
+        return pattern.find('}').map_or(pattern.len(), |at| at + 1);
     }
-    None
+    let mut depth = 0;
+    let closes = |byte: u8| {
+        depth += i32::from(byte == b'[') - i32::from(byte == b']');
+        depth == 0
+    };
+    pattern.bytes().position(closes).map_or(pattern.len(), |at| at + 1)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Program, Reading};
+    use super::super::Options;
+    use super::super::syntax::translate;
+    use super::Program;
 
-    const READING: Reading = Reading { insensitive: false, dot_matches_line_end: true, lines: false, expanded: false };
-
-    fn found(pattern: &str, text: &str, reading: Reading) -> String {
-        match Program::new(pattern, reading).and_then(|program| program.find(text, 0)) {
+    fn found(pattern: &str, text: &str) -> String {
+        match translate(pattern, Options::default()).and_then(|translated| Program::new(&translated)?.find(text, 0)) {
             Ok(Some(groups)) => groups.into_iter().map(|place| place.map_or("NULL", |place| &text[place])).collect::<Vec<_>>().join("|"),
             Ok(None) => "none".into(),
             Err(error) => error.code.into(),
@@ -470,10 +398,10 @@ mod tests {
             (r"(?=a){2}*", "aa", "2201B"),
             (r"(a{255}){255}(?=b)", "aa", "2201B"),
             (r"(a*)*(a*)*(a*)*\1b", &"a".repeat(500), "54001"),
+            (r"(?ix)(A) \1 # twice", "aa", "aa|a"),
+            ("(?w)^b(?=$)", "a\nb\nc", "b"),
         ] {
-            assert_eq!(found(pattern, text, READING), expected, "{pattern}");
+            assert_eq!(found(pattern, text), expected, "{pattern}");
         }
-        assert_eq!(found(r"(A) \1 # twice", "aa", Reading { insensitive: true, expanded: true, ..READING }), "aa|a");
-        assert_eq!(found(r"^b(?=$)", "a\nb\nc", Reading { lines: true, ..READING }), "b");
     }
 }

@@ -4,7 +4,7 @@
 //! the one that it comes to first, by the order of alternatives and what each quantifier prefers. So where these may differ, the end is looked for
 //! by an automaton that knows no such order, and only if it is another one the groups are found anew.
 //!
-//! Patterns with look-around and back references are for [`super::backtracking`].
+//! Patterns with look-around or back references, and those whose automaton would be too large, are for [`super::backtracking`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,32 +14,17 @@ use regex::{Regex, RegexBuilder};
 use regex_automata::hybrid::dfa::{self, DFA};
 use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
 use regex_automata::nfa::thompson::{Compiler, Config};
-use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input, MatchKind};
-use regex_syntax::ast::parse::ParserBuilder;
+use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
 
 use super::backtracking::Program;
-use super::refused;
+use super::syntax::Translated;
+use super::too_complex;
 use crate::SqlError;
 
 /// Bytes that a compiled expression may take: a hostile one must not take the process.
 const COMPILED_BYTES_MAX: usize = 8 << 20;
-
-/// What a pattern is read by.
-#[derive(Clone, Copy)]
-pub(super) struct Reading {
-    pub(super) insensitive: bool,
-    pub(super) dot_matches_line_end: bool,
-    pub(super) lines: bool,
-    pub(super) expanded: bool,
-}
-
-/// Whether the crate refuses a pattern for look-around or a back reference.
-fn looks_around(error: &regex::Error) -> bool {
-    let text = error.to_string();
-    text.contains("look-around") || text.contains("backreferences")
-}
 
 #[derive(Clone)]
 pub(super) struct Expression(Engine);
@@ -85,30 +70,39 @@ impl<'t> Found<'t> {
 }
 
 impl Expression {
-    /// Of a pattern in the crate's spelling.
-    pub(super) fn new(pattern: &str, reading: Reading) -> Result<Expression, SqlError> {
-        let mut builder = RegexBuilder::new(pattern);
-        builder.case_insensitive(reading.insensitive).dot_matches_new_line(reading.dot_matches_line_end).multi_line(reading.lines);
-        let regex = match builder.ignore_whitespace(reading.expanded).size_limit(COMPILED_BYTES_MAX).build() {
+    pub(super) fn new(translated: &Translated) -> Result<Expression, SqlError> {
+        let backtracking = || Ok(Expression(Engine::Backtracking(Arc::new(Program::new(translated)?))));
+        if translated.needs_backtracking {
+            return backtracking();
+        }
+        let pattern = translated.pattern.as_str();
+        let regex = match RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build() {
             Ok(regex) => regex,
-            Err(error) if looks_around(&error) => {
-                return Ok(Expression(Engine::Backtracking(Arc::new(Program::new(pattern, reading)?))));
-            }
-            Err(error) => return Err(refused(&error)),
+            // Each repetition of a class such as `[[:alpha:]]{1,255}` takes tens of kilobytes.
+            Err(regex::Error::CompiledTooBig(_)) => return backtracking(),
+            // A translation has no error of syntax, but its groups may be nested too deeply.
+            Err(_) => return Err(too_complex()),
         };
-        let parsed = ParserBuilder::new().ignore_whitespace(reading.expanded).build().parse(pattern);
-        let ends = match parsed.ok().filter(|ast| varies(ast) > 1).and_then(|ast| preference(&ast)) {
-            Some(prefers) => Some(Arc::new(Ends::new(pattern, reading, prefers)?)),
+        let ends = match Parser::new().parse(pattern).ok().filter(|ast| varies(ast) > 1).and_then(|ast| preference(&ast)) {
+            Some(prefers) => Some(Arc::new(Ends::new(pattern, prefers)?)),
             None => None,
         };
         Ok(Expression(Engine::Automaton { regex: Arc::new(regex), ends }))
     }
 
-    /// 0A000 for one with look-around or a back reference.
+    /// A copy that shares the compiled automata, and none of the caches that a search locks.
+    pub(super) fn with_own_caches(&self) -> Expression {
+        let Engine::Automaton { regex, ends } = &self.0 else { return self.clone() };
+        let copy =
+            |ends: &Arc<Ends>| Arc::new(Ends::of(ends.prefers, ends.dfa.as_ref().map(|(dfa, _)| dfa.clone()), ends.groups.0.clone()));
+        Expression(Engine::Automaton { regex: Arc::new(Regex::clone(regex)), ends: ends.as_ref().map(copy) })
+    }
+
+    /// 0A000 for an expression that has no automaton.
     pub(super) fn into_regex(self) -> Result<Regex, SqlError> {
         match self.0 {
             Engine::Automaton { regex, .. } => Ok(Arc::unwrap_or_clone(regex)),
-            Engine::Backtracking(_) => Err(SqlError::unsupported("look-around or a back reference in like_regex")),
+            Engine::Backtracking(_) => Err(SqlError::unsupported("look-around, a back reference or so large a pattern in like_regex")),
         }
     }
 
@@ -149,23 +143,21 @@ impl Expression {
 }
 
 impl Ends {
-    fn new(pattern: &str, reading: Reading, prefers: Prefers) -> Result<Ends, SqlError> {
-        let too_complex = |_| SqlError::new("2201B", "invalid regular expression: regular expression is too complex");
-        let syntax = syntax::Config::new()
-            .case_insensitive(reading.insensitive)
-            .dot_matches_new_line(reading.dot_matches_line_end)
-            .multi_line(reading.lines)
-            .ignore_whitespace(reading.expanded);
+    fn new(pattern: &str, prefers: Prefers) -> Result<Ends, SqlError> {
         let size = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
-        let nfa = Compiler::new().syntax(syntax).configure(size).build(pattern).map_err(too_complex)?;
+        let nfa = Compiler::new().configure(size).build(pattern).map_err(|_| too_complex())?;
         let config = DFA::config().match_kind(MatchKind::All).unicode_word_boundary(true).skip_cache_capacity_check(true);
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok();
-        let groups = PikeVM::builder().configure(PikeVM::config().match_kind(MatchKind::All)).build_from_nfa(nfa).map_err(too_complex)?;
-        Ok(Ends {
+        let groups = PikeVM::builder().configure(PikeVM::config().match_kind(MatchKind::All)).build_from_nfa(nfa);
+        Ok(Ends::of(prefers, dfa, groups.map_err(|_| too_complex())?))
+    }
+
+    fn of(prefers: Prefers, dfa: Option<DFA>, groups: PikeVM) -> Ends {
+        Ends {
             prefers,
             dfa: dfa.map(|dfa| (dfa.clone(), Mutex::new(dfa.create_cache()))),
             groups: (groups.clone(), Mutex::new(groups.create_cache())),
-        })
+        }
     }
 
     fn input<'t>(&self, text: &'t str, start: usize) -> Input<'t> {
@@ -224,12 +216,11 @@ fn varies(ast: &Ast) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{Expression, Reading};
+    use super::super::{Options, compile};
 
     /// What it finds in a text, group by group.
     fn found(pattern: &str, text: &str) -> String {
-        let reading = Reading { insensitive: false, dot_matches_line_end: true, lines: false, expanded: false };
-        let expression = Expression::new(pattern, reading).expect("a pattern");
+        let expression = compile(pattern, Options::default()).expect("a pattern");
         let Some(found) = expression.captures_at(text, 0).expect("an answer") else { return "none".into() };
         assert_eq!(expression.find_at(text, 0), Ok(Some(found.whole())), "{pattern}");
         (0..found.count()).map(|group| found.get(group).unwrap_or("NULL")).collect::<Vec<_>>().join("|")
@@ -241,7 +232,7 @@ mod tests {
             ("foo|foobar", "a foobar", "foobar"),
             ("a?(ab)?", "ab", "ab|ab"),
             ("o(bar|barbaz)", "foobarbaz", "obarbaz|barbaz"),
-            (r"(foo|foobar)\b", "ä foobar", "foobar|foobar"),
+            (r"(foo|foobar)\y", "ä foobar", "foobar|foobar"),
             ("Y*([0-9]{1,3})", "XY1234Z", "Y123|123"),
             ("Y*?([0-9]{1,3})", "XY1234Z", "Y1|1"),
             (r"(.*)(\d+)(.*)", "abc01234xyz", "abc01234xyz|abc0123|4|xyz"),
