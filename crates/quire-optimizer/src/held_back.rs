@@ -34,20 +34,33 @@ pub fn refuses_values(function: &str) -> bool {
     BY_LAST.split(' ').chain(BY_ANY.split(' ')).any(|name| name == function)
 }
 
-/// Whether an expression has a division, a cast or a function that refuses some values.
-pub fn may_fail(expr: &Expr) -> bool {
-    let is_open = |operand: &Expr| !matches!(operand, Expr::Literal(..));
-    let fails = |expr: &Expr| match expr {
-        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => is_open(right),
+/// The operands of which the outermost operator or function refuses some values: a divisor, the value of a cast.
+pub fn checked_operands(expr: &Expr) -> &[Expr] {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => std::slice::from_ref(right),
         Expr::ScalarFunction(ScalarFunction { func, args }) => {
             let is_among = |names: &str| names.split(' ').any(|name| name == func.name());
             match args.as_slice() {
-                [value, Expr::Literal(to, _)] if func.name() == CAST => is_open(value) && to.try_as_str().flatten() != Some("text"),
-                [.., last] if is_among(BY_LAST) => is_open(last) || func.name().starts_with("substr") && is_negative(last),
-                _ => func.name().starts_with(USER_FUNCTION) || is_among(BY_ANY) && args.iter().any(is_open),
+                [value, Expr::Literal(to, _)] if func.name() == CAST && to.try_as_str().flatten() != Some("text") => {
+                    std::slice::from_ref(value)
+                }
+                [.., last] if is_among(BY_LAST) => std::slice::from_ref(last),
+                all if is_among(BY_ANY) || func.name().starts_with(USER_FUNCTION) => all,
+                _ => &[],
             }
         }
-        _ => false,
+        _ => &[],
+    }
+}
+
+/// Whether an expression has a division, a cast or a function that refuses some values.
+pub fn may_fail(expr: &Expr) -> bool {
+    let fails_with_constants = |call: &ScalarFunction| {
+        call.name().starts_with(USER_FUNCTION) || call.name().starts_with("substr") && call.args.last().is_some_and(is_negative)
+    };
+    let fails = |expr: &Expr| {
+        checked_operands(expr).iter().any(|operand| !matches!(operand, Expr::Literal(..)))
+            || matches!(expr, Expr::ScalarFunction(call) if fails_with_constants(call))
     };
     expr.exists(|expr| Ok(fails(expr))).unwrap_or(true)
 }

@@ -40,7 +40,7 @@ pub use contains::{contains_expression, contains_node, has_expression};
 mod every_row;
 
 mod held_back;
-pub use held_back::{in_turn, may_fail, refuses_values, value_in_turn};
+pub use held_back::{checked_operands, in_turn, may_fail, refuses_values, value_in_turn};
 
 mod volatile_expressions;
 pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_once, is_varying, once, varies};

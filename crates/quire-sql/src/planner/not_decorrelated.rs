@@ -6,13 +6,18 @@
 //! - **An aggregate without GROUP BY** gives a row even if it has no input. A join finds a row only where there is input.
 //! - **OFFSET and LIMIT 0** are meant for each outer row, and so is **an aggregate over `random()`** and its like.
 //! - **Windows, ROLLUP, outer joins and EXCEPT** depend on all rows of the subquery. A join would filter the rows only above them.
+//! - **An expression that may fail** is computed only for the rows that an outer row selects. A join computes it for all: see [`failing`].
 //!
 //! Such a subquery runs once per outer row ([`crate::planner::per_row_subqueries`]): slower, but right. An EXISTS that is always true
 //! becomes a constant. LIMIT, OFFSET and aggregates count for nothing in a subquery of its FROM that does not read the outer row.
 
+mod failing;
+
+use std::sync::Arc;
+
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, JoinType, Result};
-use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Subquery};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
@@ -21,7 +26,8 @@ use quire_optimizer::{contains_node, has_expression, varies};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
-use crate::planner::node_expressions::rewritten;
+use crate::planner::node_expressions::{rewritten, with_plan};
+use crate::planner::not_decorrelated::failing::{Asked, behind_correlation, fails_on_other_rows};
 use crate::planner::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
 use crate::planner::scalar_subqueries::has_a_row;
 use crate::planner::volatile_values::plan_varies;
@@ -43,6 +49,12 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
             Expr::Exists(exists) if is_certain(&exists) => Ok(Transformed::yes(lit(!exists.negated))),
             Expr::ScalarSubquery(ref subquery) if !is_filter && around.iter().any(|schema| is_value_misread(subquery, schema)) => {
                 as_call(expr, state)
+            }
+            Expr::Exists(_) | Expr::InSubquery(_) if is_filter => with_plan(expr, behind_correlation),
+            Expr::SetComparison(compared) if is_filter => {
+                let guarded = behind_correlation(compared.subquery.subquery.as_ref().clone())?;
+                let subquery = guarded.update_data(|plan| compared.subquery.with_plan(Arc::new(plan)));
+                Ok(subquery.update_data(|subquery| Expr::SetComparison(SetComparison { subquery, ..compared })))
             }
             other => Ok(Transformed::no(other)),
         })?;
@@ -68,6 +80,7 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
         let has_one = |expr: &Expr| match expr {
             Expr::Exists(exists) => is_certain(exists),
             Expr::ScalarSubquery(subquery) => is_value_misread(subquery),
+            Expr::SetComparison(compared) => fails_on_other_rows(&compared.subquery.subquery, Asked::In),
             _ => false,
         };
         Ok(is_one || has_expression(node, has_one)?)
@@ -169,7 +182,9 @@ fn is_certain(exists: &Exists) -> bool {
 /// Whether a subquery depends on the row around it and has something in it that is meant for all of its rows.
 fn is_of_each_row(subquery: &Subquery, of_values: bool, schema: &DFSchema) -> bool {
     let plan = &subquery.subquery;
-    is_correlated(subquery, schema) && (gathers(plan, of_values) || depends_on_choice(plan) || has_conditions_on_groups(plan))
+    let asked = if of_values { Asked::In } else { Asked::Exists };
+    is_correlated(subquery, schema)
+        && (gathers(plan, of_values) || depends_on_choice(plan) || has_conditions_on_groups(plan) || fails_on_other_rows(plan, asked))
 }
 
 /// Whether it asks something of such groups: that there are more of them makes no difference otherwise.
@@ -180,8 +195,12 @@ fn has_conditions_on_groups(plan: &LogicalPlan) -> bool {
 
 /// The same of one that stands for a value. Its own aggregate is what the planner's join is made for.
 fn is_value_misread(subquery: &Subquery, schema: &DFSchema) -> bool {
-    let plan = &subquery.subquery;
-    is_correlated(subquery, schema) && (depends_on_choice(below_aggregate(plan)) || groups_unequal(plan) || gathers_varying(plan))
+    is_correlated(subquery, schema) && (gives_other_rows(&subquery.subquery) || fails_on_other_rows(&subquery.subquery, Asked::Rows))
+}
+
+/// Whether a join would give other rows than a scalar or lateral subquery does.
+fn gives_other_rows(plan: &LogicalPlan) -> bool {
+    depends_on_choice(below_aggregate(plan)) || groups_unequal(plan) || gathers_varying(plan)
 }
 
 /// Whether an aggregate takes values that differ from call to call.
@@ -192,9 +211,11 @@ fn gathers_varying(plan: &LogicalPlan) -> bool {
 /// The same of LATERAL.
 fn is_lateral_misread(join: &Join) -> bool {
     lateral_subquery(join).is_some_and(|(subquery, _)| {
-        let outer = join.left.schema();
         let plan = &subquery.subquery;
-        is_value_misread(subquery, outer) || is_correlated(subquery, outer) && (makes_more_of_one_row(plan) || selects_varying(plan))
+        // An inner join with USING cannot run for each row.
+        let fails = || (join.on.is_empty() || join.join_type == JoinType::Left) && fails_on_other_rows(plan, Asked::Rows);
+        is_correlated(subquery, join.left.schema())
+            && (gives_other_rows(plan) || makes_more_of_one_row(plan) || selects_varying(plan) || fails())
     })
 }
 

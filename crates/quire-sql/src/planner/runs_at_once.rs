@@ -12,6 +12,7 @@ use datafusion::functions::expr_fn::coalesce;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Union, Values};
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
+use quire_optimizer::{USER_FUNCTION, contains_expression};
 use quire_walk::Walk;
 
 use crate::planner::found_by_runs::{finds_few, folds};
@@ -70,6 +71,10 @@ impl<'a> AtOnce<'a> {
             LogicalPlan::Union(union) => return self.one_after_another(union),
             LogicalPlan::Join(join) => return self.joined(join),
             LogicalPlan::Filter(filter) if !is_correlated(&filter.input)? && finds_few(filter, self.outer, self.folds) => {
+                // The optimizer would call the function for the whole table, also for the row that a recursive function is working on.
+                if contains_expression(plan, calls_function_on_row)? {
+                    return Ok(None);
+                }
                 let pairs = LogicalPlanBuilder::from(self.runs.clone()).cross_join(filter.input.as_ref().clone())?;
                 return pairs.filter(self.of_run(&filter.predicate)?)?.build().map(Some);
             }
@@ -232,6 +237,11 @@ impl<'a> AtOnce<'a> {
 
 fn is_correlated(plan: &LogicalPlan) -> Result<bool> {
     Ok(!outer_references(plan)?.is_empty())
+}
+
+/// Whether an expression is a user's function of the subquery's own columns.
+fn calls_function_on_row(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.name().starts_with(USER_FUNCTION)) && expr.any_column_refs()
 }
 
 fn named(name: impl Into<String>) -> Expr {
