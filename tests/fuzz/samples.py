@@ -88,3 +88,14 @@ def slt_statements() -> list[str]:
             if len(lines) == 2 and lines[0].startswith(("query", "statement")) and not lines[1].startswith("\\"):
                 found.append(lines[1])
     return found
+
+
+REGULAR_EXPRESSIONS = [
+    r"^[[:alpha:]]+\s*\d{1,3}?(_|\x2d)[^]a-f\W[.hyphen.][=a=]]*$",
+    r"(?ix) (\w)\1 (?=\y) (?<!\u00e9) # comment",
+    r"(?b)^\(a*\)\{2,\}\1\>",
+    r"(?e)(a|b)+)\.",
+    r"***=a.b",
+    r"%\"[[:upper:]_]{2}\"_+",
+]
+TIME_ZONES = ["Europe/Berlin", "-5.5", "<+03>-3", "CET-1CEST,M3.5.0,M10.5.0/3", "A167B-2:30:15,J60/-25,365", "interval '2 hours'"]

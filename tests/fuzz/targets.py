@@ -6,7 +6,7 @@ import struct
 from collections.abc import Callable
 
 from .mutation import mutated, words_mutated
-from .samples import COPIED, COPY_BINARY, COPY_CSV, COPY_TEXT, STATEMENTS, VALUES, slt_statements
+from .samples import COPIED, COPY_BINARY, COPY_CSV, COPY_TEXT, REGULAR_EXPRESSIONS, STATEMENTS, TIME_ZONES, VALUES, slt_statements
 from .wire import EXECUTE, SYNC, Answer, Closed, Connection, Silence, bind, message, parse, query
 
 Connect = Callable[[], Connection]
@@ -209,6 +209,24 @@ def statements(connect: Connect) -> Case:
     return run
 
 
+def parameter(sql: bytes, texts: list[str]) -> Callable[[Connect], Case]:
+    """Mutations of these texts as the parameter of a statement."""
+
+    def target(connect: Connect) -> Case:
+        session = Session(connect)
+        samples = [text.encode() for text in texts]
+
+        def run(rng: random.Random) -> tuple[bytes, str | None]:
+            given = mutated(rng.choice(samples), samples, rng).replace(b"\0", b"")
+            connection = session.get()
+            connection.send(parse(sql) + bind([given], False) + EXECUTE + SYNC)
+            return sql + b" -- " + given, internal(connection.answer())
+
+        return run
+
+    return target
+
+
 DATES = ["date", "time", "timetz", "timestamp", "timestamptz", "interval"]
 NUMBERS = ["numeric", "numeric(6,3)", "float8", "int8", "money"]
 ARRAYS = ["int4[]", "text[]", "numeric[]", "int4range", "tstzmultirange"]
@@ -222,5 +240,7 @@ TARGETS: dict[str, Callable[[Connect], Case]] = {
     "numbers": value(NUMBERS),
     "arrays": value(ARRAYS),
     "documents": value([ty for ty in VALUES if ty not in DATES + NUMBERS + ARRAYS]),
+    "regular-expressions": parameter("SELECT regexp_match('José 12_ab', $1), 'ab' SIMILAR TO $1".encode(), REGULAR_EXPRESSIONS),
+    "time-zones": parameter(b"SELECT timezone($1, now()), timezone($1, localtimestamp), set_config('timezone', $1, true)", TIME_ZONES),
     "statements": statements,
 }

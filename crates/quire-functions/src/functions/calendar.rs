@@ -154,8 +154,8 @@ pub(super) fn unknown_zone(zone: &str) -> SqlError {
 /// A zone as AT TIME ZONE takes it, in a form that conversions understand: a bare offset counts west of Greenwich, by POSIX.
 pub(super) fn at_zone(zone: &str) -> String {
     let zone = zone.trim();
-    if let Some(zone) = Zone::abbreviated(zone) {
-        return zone.name();
+    if let Some(name) = Zone::abbreviated(zone).and_then(Zone::name) {
+        return name;
     }
     match (zone.strip_prefix('+'), zone.strip_prefix('-')) {
         (Some(digits), _) => format!("-{digits}"),

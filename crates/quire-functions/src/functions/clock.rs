@@ -21,6 +21,7 @@ use super::overloads::{Function, Gives, Kind, form};
 use super::result_limits::Memory;
 use super::session_config::in_configuration;
 use crate::values::ObjectNames;
+use crate::values::datetime::abbreviation_at;
 use crate::values::timetz::ZonedTime;
 use crate::values::{Home, Style};
 
@@ -38,11 +39,9 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
             "timeofday",
             Volatility::Volatile,
             vec![form(&[], Gives::Is(Kind::Text), |call| {
-                let now = chrono::DateTime::from_timestamp_micros(now()).unwrap_or_default();
-                let shown = match call.zone.parse::<chrono_tz::Tz>() {
-                    Ok(zone) => now.with_timezone(&zone).format("%a %b %d %H:%M:%S%.6f %Y %Z").to_string(),
-                    Err(_) => now.format("%a %b %d %H:%M:%S%.6f %Y UTC").to_string(),
-                };
+                let now = now();
+                let local = chrono::DateTime::from_timestamp_micros(to_local(now, call.zone).map_err(sql_error)?).unwrap_or_default();
+                let shown = format!("{} {}", local.format("%a %b %d %H:%M:%S%.6f %Y"), abbreviation_at(call.zone, now));
                 Ok(Arc::new(StringViewArray::from_iter_values(vec![shown; call.rows])) as ArrayRef)
             })],
         ),

@@ -266,6 +266,8 @@ fn as_json(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Vec<Optio
     let shown: StringViewArray = match ty {
         SqlType::Char(_) => padded(array, ty)?,
         SqlType::Bool => values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
+        // JSON has ISO 8601 in every DateStyle.
+        SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &home.clone().styled(values::Style::default()))?,
         _ => outputs(array, field, home)?,
     };
     let one = |text: &str| match ty {

@@ -11,6 +11,7 @@ use super::{ObjectNames, ValueError};
 
 mod fields;
 mod parts;
+mod posix_zones;
 mod read;
 mod words;
 mod write;
@@ -20,8 +21,9 @@ use read::{Moment, Said};
 pub(super) use write::write_fraction;
 pub use write::write_timestamp_in;
 pub(crate) use write::{write_date, write_time, write_timestamp};
+pub use zones::is_posix_zone;
 pub(super) use zones::write_offset;
-pub(crate) use zones::{Zone, local_to_utc, utc_to_local};
+pub(crate) use zones::{Zone, abbreviation_at, local_to_utc, utc_to_local};
 
 pub(super) const MICROS: i64 = 1_000_000;
 /// A day without a change of clocks.

@@ -19,7 +19,7 @@ pub(crate) use builder::invalid_utf8;
 pub use builder::{ColumnBuilder, cut_name, normalize_text, parse_binary, parse_text};
 
 pub(crate) mod datetime;
-pub use datetime::{DAY_MICROS, Home, is_relative, write_timestamp_in};
+pub use datetime::{DAY_MICROS, Home, is_posix_zone, is_relative, write_timestamp_in};
 
 mod enums;
 
@@ -57,7 +57,7 @@ pub(crate) use records::{Way, composed, filled, joined, part, with_part};
 pub use records::{parts, write_binary_row};
 
 mod nested;
-pub use nested::{named, nested_text, shown};
+pub use nested::{named, nested_text, shown, shown_text};
 
 mod bits;
 pub use bits::digits as bit_digits;

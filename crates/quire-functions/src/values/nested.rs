@@ -31,6 +31,18 @@ pub fn nested_text(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<A
     Ok(Arc::new(out.finish()))
 }
 
+/// A value (not NULL) of a column as the session prints it, for the detail of an error or the text of a definition.
+pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, home: &Home<'_>) -> String {
+    let (value, field) = (array.slice(row, 1), ty.field("", true));
+    let mut text = vec![];
+    match shown(&value, &field, home) {
+        Ok(value) => write_shown(&value, 0, &with_type(&field, &value), home.style(), &mut text),
+        // Without a catalog the parts of a composite value are unknown, and the value is shown as it is stored.
+        Err(_) => write_styled(&value, 0, ty, home.style(), &mut text),
+    }
+    String::from_utf8_lossy(&text).into_owned()
+}
+
 /// The field of an array that is of another Arrow type now.
 fn with_type(field: &Field, array: &ArrayRef) -> Field {
     Field::new(field.name(), array.data_type().clone(), true).with_metadata(field.metadata().clone())

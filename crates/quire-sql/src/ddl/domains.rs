@@ -12,7 +12,7 @@ use crate::ddl::altered_rows::rows_of;
 use crate::ddl::composite_types::column_with;
 use crate::ddl::table_builder::default_text;
 use crate::dml::response::Response;
-use crate::names::now_literals::{settle_casts, settle_value};
+use crate::names::now_literals::{settle_casts, settle_value, settle_zones};
 use crate::names::user_types::domain_default;
 use crate::planner::domain_checks::DomainChecks;
 use crate::planner::statement_context::StatementContext;
@@ -65,7 +65,7 @@ impl StatementContext {
                 ColumnOption::NotNull => domain.not_null = true,
                 ColumnOption::Default(value) => domain.default = self.domain_value(value, ty, transaction)?,
                 ColumnOption::Check(check) => {
-                    let condition = self.domain_condition(&check.expr)?;
+                    let condition = self.domain_condition(&check.expr, ty)?;
                     add_check(&name, option.name.as_ref().or(check.name.as_ref()), &condition, &mut domain.checks)?;
                 }
                 other => return Err(SqlError::syntax(format!("constraint {other} is not possible for domains"))),
@@ -86,10 +86,12 @@ impl StatementContext {
     }
 
     /// The condition of a CHECK with its names resolved.
-    fn domain_condition(&self, condition: &Expr) -> Result<Expr, SqlError> {
+    fn domain_condition(&self, condition: &Expr, ty: SqlType) -> Result<Expr, SqlError> {
         let mut condition = condition.clone();
         self.resolve_expression(&mut condition)?;
-        settle_casts(&mut condition, &self.statement_home())?;
+        let home = self.statement_home();
+        settle_casts(&mut condition, &home)?;
+        settle_zones(&mut condition, &|_| ty == SqlType::Timestamptz, &home)?;
         Ok(condition)
     }
 
@@ -160,7 +162,7 @@ impl StatementContext {
             DomainAction::SetDefault(None) => domain.default = None,
             DomainAction::SetDefault(Some(value)) => domain.default = self.domain_value(value, domain.ty, transaction)?,
             DomainAction::AddCheck { name: check, condition, not_valid } => {
-                let condition = self.domain_condition(condition)?;
+                let condition = self.domain_condition(condition, domain.ty)?;
                 add_check(name, check.as_ref(), &condition, &mut domain.checks)?;
                 asked.checks.extend((!not_valid).then(|| condition.to_string()));
             }

@@ -3,20 +3,25 @@
 //! A prepared statement, a view, a CHECK and a DEFAULT keep the moment of their analysis for ever there, and so they do here wherever the
 //! text says of what type the literal is: beside a cast or a type's name, in a column's place in VALUES and SET, and as a DEFAULT. A
 //! literal that takes its type from what it is compared with, or from a query's place in an INSERT, is read when the statement runs.
+//!
+//! A `timestamptz` literal in a definition gets its offset here too: it means one moment, whatever the time zone of the session that uses it.
+
+mod zoned_columns;
 
 use std::ops::ControlFlow;
 
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, AssignmentTarget, ColumnDef, ColumnOption, Expr, ObjectName, ObjectNamePart, SetExpr,
-    Statement, TableFactor, Value,
+    AlterColumnOperation, AlterTableOperation, AssignmentTarget, BinaryOperator, ColumnDef, ColumnOption, Expr, ObjectName, ObjectNamePart,
+    SetExpr, Statement, TableFactor, Value,
 };
 use quire_types::SqlType;
 use quire_walk::{VisitMut, visit_expressions_mut};
 
 use crate::SqlError;
 use crate::names::columns::{inserted_relation, named_columns};
+use crate::names::now_literals::zoned_columns::ZonedColumns;
 use crate::names::resolver::Resolver;
 use crate::syntax::identifiers::fold;
 use crate::syntax::type_names::sql_type;
@@ -25,6 +30,10 @@ use crate::values::{self, Home, is_relative, write_timestamp_in};
 /// Replaces what says `now` or the like by what it is at `home`, as the resolver knows tables.
 pub(crate) fn settle(statement: &mut Statement, home: &Home<'_>, resolver: &Resolver<'_>) -> Result<(), SqlError> {
     settle_casts(statement, home)?;
+    if is_kept(statement) {
+        let columns = ZonedColumns::of(statement, resolver);
+        settle_zones(statement, &|name| columns.has(name), home)?;
+    }
     match statement {
         Statement::CreateTable(create) => create.columns.iter_mut().try_for_each(|column| settle_default(column, home)),
         Statement::AlterTable(alter) => {
@@ -74,6 +83,7 @@ pub(crate) fn settle(statement: &mut Statement, home: &Home<'_>, resolver: &Reso
 /// Likewise for the value of a DEFAULT of that type.
 pub(crate) fn settle_value(value: &mut Expr, ty: SqlType, home: &Home<'_>) -> Result<(), SqlError> {
     settle_casts(value, home)?;
+    settle_zones(value, &|_| false, home)?;
     settle_kept(value, ty, home)
 }
 
@@ -89,6 +99,48 @@ pub(crate) fn settle_casts(tree: &mut impl VisitMut, home: &Home<'_>) -> Result<
     }
 }
 
+/// Gives an offset to the literals of a definition that are cast to a type with a time zone, or compared with a `timestamptz` column.
+pub(crate) fn settle_zones(tree: &mut impl VisitMut, is_zoned: &dyn Fn(&str) -> bool, home: &Home<'_>) -> Result<(), SqlError> {
+    let settle = |expr: &mut Expr| {
+        let (ty, texts) = zoned_literals(expr, is_zoned);
+        texts.into_iter().try_for_each(|text| settled(text, ty, home).map(|settled| *text = settled))
+    };
+    let walked = visit_expressions_mut(tree, |expr| settle(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue));
+    walked.break_value().map_or(Ok(()), Err)
+}
+
+/// The operands of an expression that are such literals, and their type.
+fn zoned_literals<'e>(expr: &'e mut Expr, is_zoned: &dyn Fn(&str) -> bool) -> (SqlType, Vec<&'e mut String>) {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let operands: Vec<&mut Expr> = match expr {
+        Expr::Cast { expr, data_type, .. } => {
+            let ty = sql_type(data_type).unwrap_or(SqlType::Text);
+            return (ty, literal(expr).filter(|_| has_zone(ty)).into_iter().collect());
+        }
+        Expr::TypedString(typed) => {
+            let ty = sql_type(&typed.data_type).unwrap_or(SqlType::Text);
+            let text = if let Value::SingleQuotedString(text) = &mut typed.value.value { Some(text) } else { None };
+            return (ty, text.filter(|_| has_zone(ty)).into_iter().collect());
+        }
+        Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right } => vec![left, right],
+        Expr::Between { expr, low, high, .. } => vec![expr, low, high],
+        Expr::InList { expr, list, .. } => std::iter::once(expr.as_mut()).chain(list).collect(),
+        _ => vec![],
+    };
+    let is_column = |operand: &&mut Expr| match &**operand {
+        Expr::Identifier(name) => is_zoned(&fold(name)),
+        Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|name| is_zoned(&fold(name))),
+        _ => false,
+    };
+    let is_compared = operands.iter().any(is_column);
+    (SqlType::Timestamptz, operands.into_iter().filter(|_| is_compared).filter_map(literal).collect())
+}
+
+fn has_zone(ty: SqlType) -> bool {
+    let element = ty.element().unwrap_or(ty);
+    matches!(element.range_over().map_or(element, |over| over.element()), SqlType::Timestamptz | SqlType::Timetz)
+}
+
 fn column_type(resolver: &Resolver<'_>, table: &ObjectName, column: &str) -> Option<SqlType> {
     let table = resolver.find_table(table).ok().flatten()?;
     table.column_index(column).map(|position| table.columns[position].ty)
@@ -96,7 +148,14 @@ fn column_type(resolver: &Resolver<'_>, table: &ObjectName, column: &str) -> Opt
 
 /// Whether a statement is kept to be run later, by whatever name.
 pub(crate) fn is_kept(statement: &Statement) -> bool {
-    matches!(statement, Statement::CreateTable(_) | Statement::CreateView(_) | Statement::AlterTable(_))
+    matches!(
+        statement,
+        Statement::CreateTable(_)
+            | Statement::CreateView(_)
+            | Statement::AlterTable(_)
+            | Statement::CreatePolicy(_)
+            | Statement::AlterPolicy(_)
+    )
 }
 
 fn settle_cast(expr: &mut Expr, home: &Home<'_>) -> Result<(), SqlError> {

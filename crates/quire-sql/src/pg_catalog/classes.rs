@@ -29,6 +29,7 @@ use crate::postgres::relations::{self, Relation};
 use crate::syntax::index_names::index_columns;
 use crate::table::row_places::BLOCK_ROWS;
 use crate::values;
+use crate::values::Home;
 
 /// Access methods, by their oids in `pg_am`.
 const HEAP: i64 = 2;
@@ -117,7 +118,7 @@ fn table_class(seen: &Seen<'_>, table: &TableDef) -> Row {
     if table.is_partitioned() {
         row.extend(Row::from([("relkind", text("p")), ("relam", oid(0)), ("relfilenode", oid(0))]));
     }
-    if let Some(bound) = partitions::bound_definition(seen.catalog, table) {
+    if let Some(bound) = partitions::bound_definition(seen.catalog, table, &Home::unknown()) {
         row.insert("relpartbound", text(bound));
     }
     row.insert("relchecks", count(table.constraints.iter().filter(|c| is_check(&c.kind)).count()));

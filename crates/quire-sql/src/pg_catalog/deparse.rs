@@ -4,6 +4,7 @@
 //! than is known: see [`types`].
 
 mod arrays;
+pub(super) mod moments;
 mod types;
 
 use datafusion::sql::sqlparser::ast::{

@@ -16,6 +16,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::names::extension_functions;
 use crate::names::materialized_views::query_of;
 use crate::names::user_types;
+use crate::pg_catalog::deparse::moments::{session_home, with_moments_shown};
 use crate::pg_catalog::object_names::with_constants_named;
 use crate::pg_catalog::udf::{Body, argument, flags, list_of, oids, ordinals, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
@@ -192,12 +193,13 @@ fn described_by(
     let number = number.map_err(wrong_argument)?;
     let number = number.as_ref().map(|n| n.as_primitive::<Int64Type>());
     let is_pretty = flags(args, args.len().max(2) - 1)?;
+    let home = session_home(cell);
     let text: StringArray = oids
         .iter()
         .enumerate()
         .map(|(row, oid)| {
             let number = number.filter(|n| n.is_valid(row)).map(|n| n.value(row));
-            let text = of(&seen, oid?, Asked { number, pretty: is_pretty(row) })?;
+            let text = with_moments_shown(&of(&seen, oid?, Asked { number, pretty: is_pretty(row) })?, &home);
             Some(user_types::named(seen.catalog, seen.path, extension_functions::with_schemas(seen.catalog, seen.path, text)))
         })
         .collect();
@@ -251,16 +253,16 @@ fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     let relations = relations.as_primitive::<Int64Type>();
     let scope = cell.get();
     let (seen, catalog) = (Seen::of(&scope, &path), &scope.catalog);
-    let is_pretty = flags(args, 2)?;
+    let (is_pretty, home) = (flags(args, 2)?, session_home(cell));
     let shown = texts.as_string::<i32>().iter().enumerate().map(|(row, text)| {
         let text = text?;
         let is_bound = text == "DEFAULT" || text.starts_with("FOR VALUES ");
-        let text = match is_pretty(row) && !is_bound {
-            true => {
-                let id = u32::try_from(relations.value(row)).unwrap_or_default();
-                deparse::pretty(text, catalog.tables.get(&TableId(id)).map(AsRef::as_ref))
-            }
-            false => text.to_string(),
+        let table = catalog.tables.get(&TableId(u32::try_from(relations.value(row)).unwrap_or_default())).map(AsRef::as_ref);
+        let text = match is_bound {
+            // The values of a bound have no types in its text.
+            true => table.and_then(|table| partitions::bound_definition(catalog, table, &home)).unwrap_or_else(|| text.to_string()),
+            false if is_pretty(row) => with_moments_shown(&deparse::pretty(text, table), &home),
+            false => with_moments_shown(text, &home),
         };
         let text = extension_functions::with_schemas(catalog, &path, with_constants_named(&seen, text));
         Some(user_types::named(catalog, &path, text))

@@ -153,7 +153,7 @@ impl SystemSchema {
                 "pg_class" => classes::with_sizes(&seen.known.rows(relation, &path, make)?, &seen)?,
                 _ => seen.known.rows(relation, &path, make)?,
             };
-            batches.push(of_users);
+            batches.push(deparse::moments::in_rows(name, of_users, &self.cell)?);
             Ok(Some(Arc::new(MemTable::try_new(schema, vec![batches])?)))
         }
         .boxed()

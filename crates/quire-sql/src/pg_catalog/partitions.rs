@@ -17,6 +17,7 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
 use crate::table::partitions::{array_of, part_type};
 use crate::transaction::scope::ScopeCell;
+use crate::values::Home;
 use crate::{SqlError, values};
 
 /// `pg_inherits`: of tables, and of their partitions' indexes.
@@ -86,13 +87,9 @@ pub(super) fn key_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
 }
 
 /// A value as `pg_get_expr` writes it in a bound: numbers stand as they are, where they are read back as what they were.
-fn constant(ty: SqlType, datum: &Datum) -> String {
-    let mut shown = vec![];
-    match array_of(ty, Some(datum)) {
-        Ok(array) => values::write_text(&array, 0, ty, &mut shown),
-        Err(_) => return "NULL".to_string(),
-    }
-    let shown = String::from_utf8_lossy(&shown).into_owned();
+fn constant(ty: SqlType, datum: &Datum, home: &Home<'_>) -> String {
+    let Ok(array) = array_of(ty, Some(datum)) else { return "NULL".to_string() };
+    let shown = values::shown_text(&array, 0, ty, home);
     let is_plain = match ty {
         SqlType::Int4 | SqlType::Numeric { .. } | SqlType::Exact(_) => shown.starts_with(|digit: char| digit.is_ascii_digit()),
         SqlType::Bool => return if shown == "t" { "true".into() } else { "false".into() },
@@ -102,7 +99,7 @@ fn constant(ty: SqlType, datum: &Datum) -> String {
 }
 
 /// `relpartbound`, as `pg_get_expr` shows it.
-pub(super) fn bound_definition(catalog: &Catalog, table: &TableDef) -> Option<String> {
+pub(super) fn bound_definition(catalog: &Catalog, table: &TableDef, home: &Home<'_>) -> Option<String> {
     let bound = table.inheritance.bound.as_ref()?;
     let parent = catalog.parents(table).next()?;
     let types: Vec<SqlType> = parent.inheritance.key.iter().flat_map(|key| &key.parts).map(|part| part_type(parent, &part.part)).collect();
@@ -110,7 +107,7 @@ pub(super) fn bound_definition(catalog: &Catalog, table: &TableDef) -> Option<St
         let shown = ends.iter().zip(&types).map(|(end, ty)| match end {
             RangeEnd::Min => "MINVALUE".to_string(),
             RangeEnd::Max => "MAXVALUE".to_string(),
-            RangeEnd::Value(datum) => constant(*ty, datum),
+            RangeEnd::Value(datum) => constant(*ty, datum, home),
         });
         shown.collect::<Vec<_>>().join(", ")
     };
@@ -118,7 +115,7 @@ pub(super) fn bound_definition(catalog: &Catalog, table: &TableDef) -> Option<St
         PartitionBound::Default => "DEFAULT".to_string(),
         PartitionBound::In(values) => {
             let ty = types.first().copied().unwrap_or(SqlType::Text);
-            let values = values.iter().map(|value| value.as_ref().map_or("NULL".to_string(), |datum| constant(ty, datum)));
+            let values = values.iter().map(|value| value.as_ref().map_or("NULL".to_string(), |datum| constant(ty, datum, home)));
             format!("FOR VALUES IN ({})", values.collect::<Vec<_>>().join(", "))
         }
         PartitionBound::Range { from, to } => format!("FOR VALUES FROM ({}) TO ({})", ends(from), ends(to)),
@@ -148,7 +145,7 @@ fn conditions_of(parent: &TableDef, child: &TableDef) -> Option<Vec<String>> {
     let names = key_texts(parent, key, false);
     let types: Vec<SqlType> = key.parts.iter().map(|part| part_type(parent, &part.part)).collect();
     let typed = |part: usize, datum: &Datum| {
-        let shown = constant(types[part], datum);
+        let shown = constant(types[part], datum, &Home::unknown());
         if shown.starts_with('\'') { format!("{shown}::{}", types[part].name()) } else { shown }
     };
     Some(match child.inheritance.bound.as_ref()? {

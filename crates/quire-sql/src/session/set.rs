@@ -130,7 +130,7 @@ impl Session {
                 let value = match &value {
                     Expr::Identifier(word) if word.value.eq_ignore_ascii_case("local") => None,
                     // INTERVAL '-08:30' HOUR TO MINUTE
-                    Expr::Interval(interval) => Some(hours(&show::setting_text(&interval.value))),
+                    Expr::Interval(interval) => Some(zone_of_interval(&show::setting_text(&interval.value))),
                     value => show::setting_value("timezone", std::slice::from_ref(value))?,
                 };
                 self.assign("timezone", value.as_deref(), local)?;
@@ -294,12 +294,7 @@ fn transaction_mode(name: &str, value: &str) -> TransactionMode {
     })
 }
 
-/// `-08:30` as a number of hours.
-fn hours(interval: &str) -> String {
-    let (sign, digits) = interval.strip_prefix('-').map_or(("", interval.trim_start_matches('+')), |digits| ("-", digits));
-    let mut parts = digits.split(':').map(|part| part.trim().parse::<f64>());
-    match (parts.next(), parts.next()) {
-        (Some(Ok(hours)), Some(Ok(minutes))) => format!("{sign}{}", hours + minutes / 60.0),
-        _ => interval.to_string(),
-    }
+/// The value of `timezone` for the text of an interval. A bare number counts hours, as in `INTERVAL '-8' HOUR`.
+fn zone_of_interval(interval: &str) -> String {
+    if interval.parse::<f64>().is_ok() { interval.to_string() } else { format!("interval '{interval}'") }
 }

@@ -1,12 +1,12 @@
 //! Dates, times and intervals by a pattern.
 
 use arrow::datatypes::IntervalMonthDayNano;
-use chrono_tz::OffsetName;
 
 use super::pattern::{Case, Node, parse};
 use crate::SqlError;
 use crate::functions::calendar::{Civil, HOUR, JULIAN_EPOCH, SECOND, is_infinite};
 use crate::functions::column_builders::Row;
+use crate::values::datetime::abbreviation_at;
 
 pub(super) const MONTHS: [&str; 12] =
     ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
@@ -30,11 +30,7 @@ impl Moment {
 
     pub(super) fn zoned(utc: i64, local: i64, zone: &str) -> Moment {
         let offset = if is_infinite(utc) { 0 } else { (local - utc) / SECOND };
-        let abbreviation = zone.parse::<chrono_tz::Tz>().ok().zip(chrono::DateTime::from_timestamp_micros(utc)).and_then(|(tz, at)| {
-            let offset = *at.with_timezone(&tz).offset();
-            offset.abbreviation().map(str::to_string)
-        });
-        Moment { zone: Some((offset, abbreviation.unwrap_or_else(|| zone.to_string()))), ..Moment::local(local) }
+        Moment { zone: Some((offset, abbreviation_at(zone, utc))), ..Moment::local(local) }
     }
 
     pub(super) fn span(span: IntervalMonthDayNano) -> Moment {

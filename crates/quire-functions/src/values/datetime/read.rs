@@ -59,7 +59,7 @@ pub(super) fn read_zoned_time(text: &str, home: &Home<'_>) -> Result<(i64, Optio
         return Err(Wrong::Field);
     }
     // When clocks in a zone change is known for a date only.
-    if !fields.has(TIME) || matches!(reader.zone, Some(Zone::Named(_))) && !fields.has(DATE) {
+    if !fields.has(TIME) || matches!(reader.zone, Some(Zone::Named(_) | Zone::Seasonal(_))) && !fields.has(DATE) {
         return Err(Wrong::Format);
     }
     let days = if fields.has(DATE) { fields.days() } else { None };
@@ -315,7 +315,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         match self.zone {
             None if summer => Err(Wrong::Format),
             None => Ok(None),
-            Some(Zone::Named(_)) if summer => Err(Wrong::Format),
+            Some(Zone::Named(_) | Zone::Seasonal(_)) if summer => Err(Wrong::Format),
             Some(zone) => Ok(Some(zone.offset_of_local(local.unwrap_or(0)) + if summer { 3600 } else { 0 })),
         }
     }

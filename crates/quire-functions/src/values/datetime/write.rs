@@ -1,12 +1,15 @@
 //! Moments to text, in the forms of `datestyle`.
 
-use super::zones::{Zone, write_offset};
+use super::zones::{Zone, abbreviation_at, write_offset};
 use super::{DATE_INFINITY, DATE_MINUS_INFINITY, DAY_MICROS, MICROS, civil_from_days, is_infinite};
 use crate::values::style::{DateForm, DateOrder, Style};
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 /// Of 1970-01-01 and the days after it.
 const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
+
+/// PostgreSQL cuts the abbreviation of a zone to so many characters.
+const ABBREVIATION_MAX: usize = 10;
 
 pub(super) fn two_digits(value: i64, out: &mut Vec<u8>) {
     out.push(b'0' + (value / 10 % 10) as u8);
@@ -116,7 +119,7 @@ pub(crate) fn write_timestamp(micros: i64, zone: Option<&str>, style: Style, out
         return out.extend_from_slice(if micros > 0 { b"infinity" } else { b"-infinity" });
     }
     // Most are shown in UTC, which needs no look at the calendar of zones.
-    let zone = zone.map(|name| if name == "UTC" { (Zone::East(0), 0) } else { offset_in(name, micros) });
+    let zone = zone.map(|name| (name, if name == "UTC" { 0 } else { offset_in(name, micros) }));
     let local = zone.map_or(micros, |(_, offset)| micros.saturating_add(offset * MICROS));
     let days = local.div_euclid(DAY_MICROS);
     let shown = Shown::of(days);
@@ -137,16 +140,14 @@ pub(crate) fn write_timestamp(micros: i64, zone: Option<&str>, style: Style, out
         Some((_, offset)) if style.dates == DateForm::Iso => write_offset(offset, out),
         Some((zone, _)) => {
             out.push(b' ');
-            let name = if zone == Zone::East(0) { "UTC".to_string() } else { zone.name_at(micros) };
-            out.extend_from_slice(name.as_bytes());
+            out.extend(abbreviation_at(zone, micros).chars().take(ABBREVIATION_MAX).collect::<String>().bytes());
         }
         None => {}
     }
     shown.write_era(out);
 }
 
-/// A zone and its seconds east of UTC at a moment; UTC for a name that no zone has.
-fn offset_in(name: &str, micros: i64) -> (Zone, i64) {
-    let zone = Zone::parse(name).unwrap_or(Zone::East(0));
-    (zone, zone.offset_at(micros))
+/// A zone's seconds east of UTC at a moment; 0 for a name that no zone has.
+fn offset_in(name: &str, micros: i64) -> i64 {
+    Zone::parse(name).map_or(0, |zone| zone.offset_at(micros))
 }

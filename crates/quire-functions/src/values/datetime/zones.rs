@@ -1,4 +1,4 @@
-//! Time zones: names of the tz database, offsets, and the abbreviations that Postgres knows.
+//! Time zones: names of the tz database, offsets, zones in POSIX form, and the abbreviations that Postgres knows.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Utc};
 use chrono_tz::{OffsetName, TZ_VARIANTS, Tz};
 
+use super::posix_zones::{PosixZone, Seasons};
 use super::{MICROS, is_infinite};
 
 /// Abbreviations that stand for an offset, with their minutes east of UTC: the default set of Postgres.
@@ -54,6 +55,8 @@ pub(crate) enum Zone {
     /// So many seconds east of UTC, always.
     East(i64),
     Named(Tz),
+    /// A zone in POSIX form that has a summer time.
+    Seasonal(Seasons),
 }
 
 impl Zone {
@@ -68,8 +71,11 @@ impl Zone {
 
     /// A zone by name, or as POSIX writes one: `XYZ+3` is three hours west.
     pub(crate) fn named(name: &str) -> Option<Zone> {
-        let known = name.parse().ok().or_else(|| NAMES.get(&name.to_ascii_lowercase()).copied());
-        known.map(Zone::Named).or_else(|| posix(name))
+        if let Some(known) = of_database(name) {
+            return Some(Zone::Named(known));
+        }
+        let zone = PosixZone::parse(name).filter(|zone| !zone.name.is_empty() || name.starts_with('<'))?;
+        Some(zone.summer.map_or(Zone::East(zone.east), |(_, seasons)| Zone::Seasonal(seasons)))
     }
 
     /// `EST`, `msk`.
@@ -77,15 +83,16 @@ impl Zone {
         ABBREVIATIONS.get(word.to_ascii_lowercase().as_str()).copied()
     }
 
-    /// What [`Zone::parse`] reads as this zone.
-    pub(crate) fn name(self) -> String {
+    /// What [`Zone::parse`] reads as this zone. `None` for a zone in POSIX form with a summer time.
+    pub(crate) fn name(self) -> Option<String> {
         match self {
             Zone::East(seconds) => {
                 let mut shown = vec![];
                 write_offset(seconds, &mut shown);
-                String::from_utf8(shown).unwrap_or_default()
+                String::from_utf8(shown).ok()
             }
-            Zone::Named(zone) => zone.name().to_string(),
+            Zone::Named(zone) => Some(zone.name().to_string()),
+            Zone::Seasonal(_) => None,
         }
     }
 
@@ -93,6 +100,7 @@ impl Zone {
     pub(crate) fn offset_of_local(self, local: i64) -> i64 {
         let zone = match self {
             Zone::East(seconds) => return seconds,
+            Zone::Seasonal(seasons) => return seasons.offset_of_local(local),
             Zone::Named(zone) => zone,
         };
         let local = moment(local).naive_utc();
@@ -109,23 +117,34 @@ impl Zone {
     pub(crate) fn offset_at(self, utc: i64) -> i64 {
         match self {
             Zone::East(seconds) => seconds,
+            Zone::Seasonal(seasons) => seasons.offset_at(utc),
             Zone::Named(zone) => {
                 let moment = moment(utc);
                 moment.with_timezone(&zone).naive_local().signed_duration_since(moment.naive_utc()).num_seconds()
             }
         }
     }
+}
 
-    /// What clocks there call their time at a moment: `CEST`, or an offset where it has no name.
-    pub(crate) fn name_at(self, utc: i64) -> String {
-        match self {
-            Zone::East(_) => self.name(),
-            Zone::Named(zone) => {
-                let offset = *moment(utc).with_timezone(&zone).offset();
-                offset.abbreviation().map_or_else(|| Zone::East(self.offset_at(utc)).name(), str::to_string)
-            }
-        }
+fn of_database(name: &str) -> Option<Tz> {
+    // A session whose zone is an offset has such a name, and reads it for each value.
+    if name.starts_with('<') {
+        return None;
     }
+    name.parse().ok().or_else(|| NAMES.get(&name.to_ascii_lowercase()).copied())
+}
+
+/// Whether a text is a zone in POSIX form, with or without a name before its offset.
+pub fn is_posix_zone(text: &str) -> bool {
+    PosixZone::parse(text).is_some()
+}
+
+/// The abbreviation of a session's zone at a moment: `CEST`, or `+0545` where the tz database has no letters for it.
+pub(crate) fn abbreviation_at(zone: &str, utc: i64) -> String {
+    let Some(known) = of_database(zone) else { return PosixZone::parse(zone).map_or(zone, |zone| zone.name_at(utc)).to_string() };
+    let offset = *moment(utc).with_timezone(&known).offset();
+    let digits = || Zone::East(Zone::Named(known).offset_at(utc)).name().unwrap_or_default().replace(':', "");
+    offset.abbreviation().map_or_else(digits, str::to_string)
 }
 
 /// How far from 1970 the tz database's rules are asked for, in microseconds: chrono has dates for some years more.
@@ -166,22 +185,13 @@ fn offset(text: &str) -> Option<i64> {
     fits.then_some(sign * (hours * 3600 + minutes * 60 + seconds))
 }
 
-/// `EST5`, `<+03>-3`: an offset that counts west, behind a name. Rules for summer are not taken.
-fn posix(text: &str) -> Option<Zone> {
-    let rest = match text.strip_prefix('<') {
-        Some(quoted) => quoted.split_once('>')?.1,
-        None => {
-            let rest = text.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-            (rest.len() < text.len()).then_some(rest)?
-        }
-    };
-    offset(rest).map(|west| Zone::East(-west))
-}
-
 /// `+05`, `-03:30`.
 pub(in crate::values) fn write_offset(seconds: i64, out: &mut Vec<u8>) {
     out.push(if seconds < 0 { b'-' } else { b'+' });
     let seconds = seconds.abs();
+    if seconds >= 100 * 3600 {
+        out.push(b'1');
+    }
     super::write::two_digits(seconds / 3600, out);
     if seconds % 3600 != 0 {
         out.push(b':');
