@@ -439,6 +439,31 @@ fn what_is_simulated_leaves_nothing_to_the_machine() -> Result<()> {
     none(&breaches)
 }
 
+/// A rest pattern or an accepting catch-all would let a clause pass that a new version of the parser brings.
+#[test]
+fn the_check_of_clauses_names_every_field_and_variant() -> Result<()> {
+    let mut breaches = Vec::new();
+    let checks: Vec<_> = files()?.into_iter().filter(|(path, _)| path.starts_with("crates/quire-sql/src/syntax/clauses/")).collect();
+    ensure!(!checks.is_empty(), "the check of clauses has moved");
+    for (path, text) in &checks {
+        for (number, line) in code(text) {
+            let outside_strings: String = line.split('"').step_by(2).collect();
+            if outside_strings.contains("..") {
+                breaches.push(format!("{path}:{number}: a rest pattern"));
+            }
+            let is_binding =
+                |pattern: &str| pattern.chars().all(|c| c.is_ascii_lowercase() || c == '_') && !["true", "false"].contains(&pattern);
+            if let Some((pattern, arm)) = line.trim().split_once(" => ")
+                && pattern.split(" | ").any(is_binding)
+                && !arm.trim_start_matches("return ").starts_with("Err(")
+            {
+                breaches.push(format!("{path}:{number}: a catch-all arm that does not refuse"));
+            }
+        }
+    }
+    none(&breaches)
+}
+
 /// Clippy reads a crate when it compiles its tests: `scripts/compile-ours.sh`.
 #[test]
 fn no_code_is_left_out_of_a_crates_tests() -> Result<()> {
