@@ -353,14 +353,27 @@ async fn who_guesses_waits_and_nobody_else_does() -> Result<()> {
 async fn a_statement_with_a_password_is_not_logged() -> Result<()> {
     let mut quire = Quire::dev().await?;
     let client = quire.connect().await?;
-    for sql in ["CREATE USER ann PASSWORD 'geheimnis'", "ALTER ROLE quire password 'geheimnis'", "SELECT 'geheimnis' AS password"] {
+    let long = format!("SELECT {} 1 'geheimnis'", "1, ".repeat(200));
+    for sql in [
+        "CREATE USER ann PASSWORD 'geheimnis'",
+        "ALTER ROLE quire password 'geheimnis'",
+        "SELECT 'geheimnis' AS password",
+        "ALTER ROLE ann PASWORD 'geheimnis'",
+        "ALTER USER ann PASWORD geheimnis",
+        "ALTR ROLE ann PASWORD 'geheimnis'",
+        "ALTER ROEL ann PASWORD $$geheimnis$$",
+        "DO $$ BEGIN ALTER ROLE ann PASWORD 'geheimnis'; END $$",
+        "DO $$ BEGIN ALTER ROLE ann PASSWORD 'geheimnis'; END $$",
+        &long,
+        "SELEC mistyped",
+    ] {
         // Whether it can be done is not the question.
         client.batch_execute(sql).await.unwrap_or_else(|error| eprintln!("{sql}: {error}"));
     }
     drop(client);
     quire.stop().await?;
     let log = quire.process().log()?;
-    ensure!(log.contains("it may hold a password") && !log.contains("geheimnis"));
+    ensure!(log.contains("it may hold a password") && log.contains("SELEC mistyped") && !log.contains("geheimnis"), "{log}");
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quire_types::{SchemaId, TableDef};
+use quire_types::{SchemaId, TableDef, TableId};
 
 use crate::values::ValueError;
 
@@ -27,6 +27,19 @@ pub struct SqlError {
     pub object: ErrorObject,
     /// A statement that a function ran, and the character of it at which the error is.
     pub inner: Option<Box<(String, usize)>>,
+    /// The values of rows that the error is about.
+    pub values: RowValues,
+}
+
+/// The values of rows in an error. The session decides which of them its role may read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowValues {
+    /// The detail may name a key.
+    Unchecked,
+    /// A row that a table refuses, as text by column. The error has no detail yet.
+    FailingRow(TableId, Box<[String]>),
+    /// The detail shows only what the role may read.
+    Checked,
 }
 
 /// The object that an error is about, for drivers that show it.
@@ -59,12 +72,19 @@ impl SqlError {
             context: None,
             object: ErrorObject::default(),
             inner: None,
+            values: RowValues::Unchecked,
         }
     }
 
     /// Adds a detail.
     pub fn with_detail(mut self, detail: impl Into<String>) -> SqlError {
         self.detail = Some(detail.into());
+        self
+    }
+
+    /// Adds the row that a constraint refuses.
+    pub fn with_failing_row(mut self, table: TableId, values: Vec<String>) -> SqlError {
+        self.values = RowValues::FailingRow(table, values.into());
         self
     }
 

@@ -2,7 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod error;
-pub use error::{ErrorObject, SqlError, character_position};
+pub use error::{ErrorObject, RowValues, SqlError, character_position};
 
 mod geometry;
 mod names;

@@ -16,6 +16,7 @@ use quire_sql::{Inbox, Parsed, Response, Session, Shared, SqlError, TransactionS
 
 use crate::extended::Extended;
 use crate::frame::Incoming;
+use crate::logged_text::without_passwords;
 use crate::place::Place;
 use crate::results::Results;
 use crate::rows::{Formats, row_description};
@@ -473,15 +474,13 @@ impl Connection {
         let milliseconds = seconds * 1e3;
         let (tag, rows, sqlstate, error) = match outcome {
             Ok(done) => (done.tag.as_deref(), done.rows, "00000", None),
-            Err(error) => (None, 0, error.code, Some(error.message.as_str())),
+            Err(error) => (None, 0, error.code, Some(error)),
         };
         let work = self.session.take_work(seconds, outcome.ok().map(Done::all_rows));
         if !tracing::enabled!(target: "quire::statement", tracing::Level::INFO) {
             return;
         }
-        let sql = sql();
-        // Nor what the error quotes of it.
-        let (sql, error) = if may_hold_password(&sql) { ("(not logged: it may hold a password)".into(), None) } else { (sql, error) };
+        let (sql, error) = without_passwords(sql(), error);
         let Who { user, database, peer, pid } = &self.who;
         tracing::info!(
             target: "quire::statement",
@@ -506,12 +505,6 @@ impl Connection {
             bytes_remote = work.bytes_remote,
         );
     }
-}
-
-/// Whether a statement speaks of a password, which is then likely to be in it, in whatever words that may not even parse.
-fn may_hold_password(sql: &str) -> bool {
-    let word = b"password";
-    sql.as_bytes().windows(word.len()).any(|part| part.eq_ignore_ascii_case(word))
 }
 
 /// The work, unless its client leaves, the server stops, or the session is to end before it is done.

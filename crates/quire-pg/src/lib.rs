@@ -52,6 +52,8 @@ mod rows;
 
 mod params;
 
+mod logged_text;
+
 mod login_attempts;
 mod types;
 

@@ -4,12 +4,15 @@ use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use quire_client::PastPoint;
 use quire_functions::values::{Home, parse_text, write_timestamp_in};
-use quire_types::{LogTime, Lsn, SqlType};
+use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
 
 use crate::SqlError;
 
 /// Before a number that is no time.
 const LSN: &str = "lsn";
+
+/// The "database" of the locks that stand for exported snapshots. No database has this id, so no function of SQL can take such a lock.
+pub(crate) const SNAPSHOT_LOCKS: DatabaseId = DatabaseId(u32::MAX);
 
 /// What the setting says, as it is kept: `lsn` and a number, or a time that is the same in every zone. Empty is now.
 pub(crate) fn normalized(text: &str, home: &Home<'_>) -> Option<String> {
@@ -18,7 +21,7 @@ pub(crate) fn normalized(text: &str, home: &Home<'_>) -> Option<String> {
         return Some(String::new());
     }
     match read(text, home)? {
-        PastPoint::Lsn(lsn) => Some(format!("{LSN} {lsn}")),
+        PastPoint::Lsn(lsn) => Some(setting(lsn)),
         PastPoint::Time(at) => {
             let mut time = vec![];
             write_timestamp_in(i64::try_from(at.0).ok()?, "UTC", &mut time);
@@ -37,13 +40,20 @@ pub(crate) fn exported(lsn: Lsn) -> String {
     format!("{:08X}-{:08X}-1", lsn.0 >> 32, lsn.0 & u64::from(u32::MAX))
 }
 
-/// The setting for a point of such a name; 22023 for another text.
-pub(crate) fn imported(name: &str) -> Result<String, SqlError> {
+/// The LSN that such a name stands for; 22023 for another text.
+pub(crate) fn imported(name: &str) -> Result<Lsn, SqlError> {
     let lsn = u64::from_str_radix(&name.strip_suffix("-1").unwrap_or_default().replace('-', ""), 16).ok().map(Lsn);
-    match lsn.filter(|lsn| exported(*lsn) == name) {
-        Some(lsn) => Ok(format!("{LSN} {lsn}")),
-        None => Err(SqlError::new("22023", format!("invalid snapshot identifier: \"{name}\""))),
-    }
+    lsn.filter(|lsn| exported(*lsn) == name).ok_or_else(|| invalid_snapshot(name))
+}
+
+/// 22023.
+pub(crate) fn invalid_snapshot(name: &str) -> SqlError {
+    SqlError::new("22023", format!("invalid snapshot identifier: \"{name}\""))
+}
+
+/// The value of the setting for an LSN.
+pub(crate) fn setting(lsn: Lsn) -> String {
+    format!("{LSN} {lsn}")
 }
 
 fn read(text: &str, home: &Home<'_>) -> Option<PastPoint> {

@@ -33,8 +33,7 @@ impl StatementContext {
     /// A statement of the parser's, which the session's role may run.
     async fn resolve_allowed(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Statement, SqlError> {
         let statement = self.resolve(statement)?;
-        let wants = if self.is_first_role()? { vec![] } else { self.wants(&statement)? };
-        self.allow(&wants, transaction).await?;
+        self.authorize(&statement, transaction).await?;
         Ok(statement)
     }
 

@@ -19,7 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::pg_statement::Refresh;
 use crate::syntax::{create_table_as, queries};
-use crate::transaction::pending_write::PendingWrite;
+use crate::table::permits::Purpose;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -74,8 +74,8 @@ impl StatementContext {
                 .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
         }
         self.require_refresh(table.id, transaction)?;
-        let write = transaction.write(WHAT, table.id, table.version)?;
-        *write = PendingWrite { version: write.version, truncate: true, ..PendingWrite::default() };
+        let permit = self.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
+        transaction.truncate(WHAT, permit)?;
         if asked.has_data {
             let view = queries::table(planner_table(&schema, &ViewDef::name_of_query(table.id)), None);
             let query =

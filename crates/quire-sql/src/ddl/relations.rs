@@ -23,6 +23,7 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::RoleName;
 use crate::syntax::identifiers::{fold, split};
+use crate::table::permits::Purpose;
 use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::check_references;
 
@@ -152,6 +153,7 @@ impl StatementContext {
         let id = def.id;
         transaction.change(what, CatalogChange::CreateTable(def))?;
         let table = transaction.catalog().tables.get(&id).cloned().ok_or_else(|| SqlError::internal("the new table is gone"))?;
+        self.cell.permits.add_owned(id);
         let order = (0..table.columns.len()).collect();
         let rows = self.insert_query(&table, order, query, what, transaction).await?;
         Ok((table, rows))
@@ -289,6 +291,7 @@ impl StatementContext {
                         .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
                         .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", other.name)));
                 }
+                self.require(RightsTarget::Relation(other.id), Rights::TRUNCATE, transaction)?;
                 cascaded.push(format!("truncate cascades to table \"{}\"", other.name));
                 tables.push(other);
             }
@@ -301,8 +304,8 @@ impl StatementContext {
             if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
                 self.restart_owned_sequences(table.id, transaction)?;
             }
-            let write = transaction.write("TRUNCATE TABLE", table.id, table.version)?;
-            *write = crate::transaction::pending_write::PendingWrite { version: write.version, truncate: true, ..Default::default() };
+            let permit = self.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
+            transaction.truncate("TRUNCATE TABLE", permit)?;
         }
         Ok(Response::Complete("TRUNCATE TABLE".into()))
     }

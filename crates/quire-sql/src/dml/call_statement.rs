@@ -186,7 +186,9 @@ impl StatementContext {
             return Ok(vec![]);
         }
         let values = queries::select(exprs.into_iter().map(SelectItem::UnnamedExpr).collect(), vec![], None);
-        let planned = query::plan(&self.context, self.resolve(Statement::Query(values))?).await?;
+        let values = self.resolve(Statement::Query(values))?;
+        self.authorize(&values, transaction).await?;
+        let planned = query::plan(&self.context, values).await?;
         let (_, mut rows) = self.start(&planned, transaction).await?;
         let row = rows.next().await.ok_or_else(|| SqlError::internal("arguments have no row"))?.map_err(datafusion_error)?;
         let home = self.statement_home();

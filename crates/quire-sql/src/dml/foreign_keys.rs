@@ -249,6 +249,7 @@ impl StatementContext {
         let values = if deletes { vec![] } else { values };
         self.cell.set(transaction.scope());
         let gone = self.cell.ephemeral.add(Arc::new(staged(&gone.keys, gone.after.as_ref())?));
+        self.cell.permits.add_owned(child.id);
         let change = RowChange::of_rows(target, vec![gone.named(quoted(GONE))], selection, set, values);
         Box::pin(self.change_rows(change, transaction)).await.map(drop)
     }

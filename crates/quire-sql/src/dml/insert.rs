@@ -34,6 +34,7 @@ use crate::syntax::ast::has_subquery;
 use crate::syntax::inserted_values::{each_by_itself, of_one_type, rows_as_selects, values_of_column};
 use crate::syntax::overriding;
 use crate::syntax::set_returning::makes_rows;
+use crate::table::permits::Purpose;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::row_events::Operation;
@@ -320,7 +321,8 @@ impl StatementContext {
 
     /// A writer that begins with what the transaction has already written to the table.
     pub(crate) async fn writer(&self, table: &Arc<TableDef>, what: &str, transaction: &mut Transaction) -> Result<TableWriter, SqlError> {
-        let committed = self.engine.source.rows(transaction.view(), table).await.map_err(scan_error)?;
+        let permit = self.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
+        let committed = self.engine.source.rows(transaction.view(), permit).await.map_err(scan_error)?;
         let target = WriteTarget {
             table: table.clone(),
             checks: self.compile_checks(table)?,

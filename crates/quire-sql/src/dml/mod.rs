@@ -11,6 +11,7 @@ pub(crate) mod copy_in;
 pub(crate) mod copy_statement;
 pub(crate) mod deferred_constraints;
 mod drawn_numbers;
+mod error_values;
 pub(crate) mod exclusions;
 pub(crate) mod foreign_key_filters;
 mod foreign_key_values;

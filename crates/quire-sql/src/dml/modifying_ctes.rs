@@ -133,7 +133,7 @@ impl StatementContext {
         with: Option<With>,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
-        let changed = match change {
+        match change {
             Statement::Insert(insert) => Box::pin(self.insert(insert, with, transaction)).await,
             Statement::Update(_) | Statement::Delete(_) if self.shown_target(&change)?.is_some() => {
                 let target = self.shown_target(&change)?.ok_or_else(|| SqlError::internal("a table has changed"))?;
@@ -156,8 +156,7 @@ impl StatementContext {
                 Box::pin(self.merge(plan, transaction)).await
             }
             other => Err(SqlError::internal(format!("no change: {other}"))),
-        };
-        changed.map_err(|error| self.without_values(error))
+        }
     }
 
     /// The table that an UPDATE or DELETE names, where it shows rows of others.

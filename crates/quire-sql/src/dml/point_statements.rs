@@ -35,6 +35,7 @@ use crate::syntax::queries;
 use crate::syntax::type_names::sql_type;
 use crate::syntax::user_calls::calls_function;
 use crate::table::lookup::{Found, Lookup, equal_rows};
+use crate::table::permits::Purpose;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::values::{ColumnBuilder, Home, is_relative};
 
@@ -148,7 +149,8 @@ impl StatementContext {
 
     pub(crate) async fn find_rows(&self, table: &Arc<TableDef>, wanted: &RowsByKey, columns: &[usize]) -> Result<Vec<Found>, SqlError> {
         let scope = self.cell.get();
-        let view = self.engine.source.rows(&scope.view, table).await.map_err(scan_error)?;
+        let permit = self.cell.permits.table(table, Purpose::Find, &scope.catalog)?;
+        let view = self.engine.source.rows(&scope.view, permit).await.map_err(scan_error)?;
         let none = OwnRows::default();
         let own = scope.own.get(&table.id).unwrap_or(&none);
         // What else the columns equal is looked at behind those that are asked for.

@@ -87,22 +87,6 @@ impl StatementContext {
         Ok(())
     }
 
-    /// An error of a change without the values that it shows, where policies may hide them.
-    pub(crate) fn without_values(&self, mut error: SqlError) -> SqlError {
-        let catalog = self.cell.catalog();
-        let is_hidden = |name: &String| catalog.tables.values().any(|table| table.name == *name && self.cell.is_restricted(table));
-        if !error.object.table.iter().any(is_hidden) {
-            return error;
-        }
-        error.detail = match (error.code, error.detail.take()) {
-            ("23502" | "23505" | "23514", _) => None,
-            // `Key (id)=(1) is still referenced from table "t".`
-            ("23503", Some(detail)) => Some(detail.rfind(") is ").map_or(detail.clone(), |at| format!("Key{}", &detail[at + 1..]))),
-            (_, detail) => detail,
-        };
-        error
-    }
-
     /// How many rows satisfy a condition. A policy may look into other tables, so that it takes a plan.
     async fn count_of(&self, table: &str, rows: &RecordBatch, condition: Expr) -> Result<usize, SqlError> {
         let rows = MemTable::try_new(rows.schema(), vec![vec![rows.clone()]]).map_err(datafusion_error)?;

@@ -409,7 +409,10 @@ fn check_not_null(table: &TableDef, rows: &RecordBatch) -> Result<(), SqlError> 
         if !column.nullable && array.null_count() > 0 {
             let row = (0..array.len()).find(|&i| array.is_null(i)).unwrap_or_default();
             let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
-            return Err(SqlError::new("23502", message).with_detail(failing_row(table, rows, row)).on_table(table).on_column(&column.name));
+            return Err(SqlError::new("23502", message)
+                .with_failing_row(table.id, failing_row(table, rows, row))
+                .on_table(table)
+                .on_column(&column.name));
         }
     }
     Ok(())
@@ -429,7 +432,7 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
             let table = &target.table;
             let message = format!("new row for relation \"{}\" violates check constraint \"{}\"", table.name, check.name);
             return Err(SqlError::new("23514", message)
-                .with_detail(failing_row(table, rows, row))
+                .with_failing_row(table.id, failing_row(table, rows, row))
                 .on_table(table)
                 .on_constraint(&check.name));
         }
@@ -456,15 +459,16 @@ fn check_places(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError
         if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
             let table = &target.table;
             return Err(SqlError::new("23514", format!("new row for relation \"{}\" violates partition constraint", table.name))
-                .with_detail(failing_row(table, rows, row))
+                .with_failing_row(table.id, failing_row(table, rows, row))
                 .on_table(table));
         }
     }
     Ok(())
 }
 
-pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize) -> String {
-    let values: Vec<String> = table
+/// A row's values as text, by column.
+pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize) -> Vec<String> {
+    table
         .columns
         .iter()
         .zip(rows.columns())
@@ -476,6 +480,5 @@ pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize) -> S
             values::write_text(array, row, column.ty, &mut text);
             String::from_utf8_lossy(&text).into_owned()
         })
-        .collect();
-    format!("Failing row contains ({}).", values.join(", "))
+        .collect()
 }

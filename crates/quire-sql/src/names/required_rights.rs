@@ -3,7 +3,7 @@
 //! Columns matter only to who has rights on some of them. Which ones a statement reads is told by their names alone, wherever these stand: where
 //! two tables have columns of one name, more may be asked for than PostgreSQL would, and never less.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
@@ -12,17 +12,18 @@ use datafusion::sql::sqlparser::ast::{
     MergeAction, ObjectName, ObjectType, OnConflictAction, OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     Statement, TableConstraint, TableFactor, TableObject, TableWithJoins, Update, UpdateTableFromKind, Visitor,
 };
-use quire_types::{Catalog, ColumnId, ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId, ViewDef};
+use quire_types::{Catalog, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, ViewDef, ViewRead};
 use quire_walk::Visit;
 
 use crate::SqlError;
-use crate::base::builtin::TEMP_ALIAS;
+use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
+use crate::base::errors::syntax_error;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::sequences_of;
 use crate::syntax::ast::{constraint, is_default};
 use crate::syntax::copy::Copied;
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::parse::parse;
+use crate::syntax::parse;
 use crate::syntax::pg_statement::PgStatement;
 use crate::syntax::type_names::sql_type;
 
@@ -31,8 +32,8 @@ use crate::syntax::type_names::sql_type;
 pub(crate) enum Want {
     /// One of these rights.
     Right { on: RightsTarget, any_of: Rights, columns: Columns },
-    /// To be a superuser: what is looked at holds secrets.
-    Secrets { kind: &'static str, name: String },
+    /// To be a superuser: the system catalog of this name holds secrets.
+    Secrets(String),
 }
 
 /// On what of a relation a right is enough.
@@ -78,18 +79,17 @@ pub(crate) fn wants(statement: &Statement, resolver: &Resolver<'_>) -> Result<Ve
             }
         }
         Statement::Truncate(truncate) => {
-            let mut ids = BTreeSet::new();
+            // CASCADE asks by itself for the tables that it adds.
             for target in &truncate.table_names {
-                ids.extend(table(&target.name)?.map(|table| table.id));
+                wants.extend(table(&target.name)?.map(|table| Want::whole(RightsTarget::Relation(table.id), Rights::TRUNCATE)));
             }
-            if truncate.cascade.is_some() {
-                ids = with_referencing(ids, resolver.catalog);
-            }
-            wants.extend(ids.into_iter().map(|id| Want::whole(RightsTarget::Relation(id), Rights::TRUNCATE)));
         }
         Statement::CreateTable(create) => wants = of_create_table(create, resolver)?,
         Statement::CreateView(create) => {
-            wants.extend(creation(&create.name, false, resolver));
+            // A view over a temporary relation is temporary itself.
+            let is_temporary = |id| schema_of(id, resolver.catalog) == Some(TEMP_SCHEMA);
+            let is_over_temporary = !create.materialized && selected(&of_query(&create.query, resolver)).into_iter().any(is_temporary);
+            wants.extend(creation(&create.name, create.temporary || is_over_temporary, resolver));
             if create.materialized {
                 wants.extend(of_query(&create.query, resolver));
             }
@@ -178,23 +178,34 @@ pub(crate) fn of_query(query: &Query, resolver: &Resolver<'_>) -> Vec<Want> {
 
 /// What a view's text reads, as it is called now.
 pub(crate) fn of_view(view: &ViewDef, catalog: &Catalog) -> Result<Vec<Want>, SqlError> {
-    let mut wants = vec![];
-    for statement in parse(&view.sql)? {
-        let mentions = Mentions::of(&statement);
-        for read in &view.reads {
-            let columns: Vec<(ColumnId, String)> = match catalog.views.get(&read.id) {
-                Some(view) => view.columns.iter().zip(1..).map(|((name, _), number)| (ColumnId(number), name.clone())).collect(),
-                None => read.columns.clone(),
-            };
-            let is_meant =
-                |name: &ObjectName| split(name).is_ok_and(|(schema, name)| schema.as_ref() == Some(&read.schema) && name == read.name);
-            let factors = || mentions.read.iter().filter(|factor| is_meant(&factor.name));
-            let names: Vec<&str> = factors().flat_map(|factor| &factor.aliases).chain([&read.name]).map(String::as_str).collect();
-            let renamed = factors().flat_map(|factor| columns.iter().zip(&factor.renamed).map(|((id, _), name)| (*id, name.clone())));
-            wants.push(mentions.reading(read.id, &columns.iter().cloned().chain(renamed).collect::<Vec<_>>(), &names));
-        }
-    }
-    Ok(wants)
+    Ok(of_stored(&parse::stored(&view.sql).map_err(|error| syntax_error(&error))?, &view.reads, catalog))
+}
+
+/// What the stored text of a view or a policy reads: one want each time it names a relation.
+pub(crate) fn of_stored(text: &impl Visit, reads: &[ViewRead], catalog: &Catalog) -> Vec<Want> {
+    let mentions = Mentions::of(text);
+    let want = |factor: &Factor| {
+        // Only the name of a WITH query has no schema.
+        let (Some(schema), name) = split(&factor.name).ok()? else { return None };
+        let Some(read) = reads.iter().find(|read| read.schema == schema && read.name == name) else {
+            let sequence = || catalog.sequence_by_name(catalog.schema_by_name(&schema)?.id, &name);
+            return secrets(&factor.name).or_else(|| Some(Want::whole(RightsTarget::Relation(sequence()?.id), Rights::SELECT)));
+        };
+        let mut columns: Vec<(ColumnId, String)> = match catalog.views.get(&read.id) {
+            Some(view) => view.columns.iter().zip(1..).map(|((name, _), number)| (ColumnId(number), name.clone())).collect(),
+            None => read.columns.clone(),
+        };
+        columns.iter_mut().zip(&factor.renamed).for_each(|((_, column), renamed)| column.clone_from(renamed));
+        let names: Vec<&str> = factor.aliases.iter().chain([&read.name]).map(String::as_str).collect();
+        Some(mentions.reading(read.id, &columns, &names))
+    };
+    mentions.read.iter().filter_map(want).collect()
+}
+
+/// The schema of a table, view or sequence.
+pub(crate) fn schema_of(id: TableId, catalog: &Catalog) -> Option<SchemaId> {
+    let table = catalog.tables.get(&id).map(|table| table.schema);
+    table.or_else(|| catalog.views.get(&id).map(|view| view.schema)).or_else(|| catalog.sequences.get(&id).map(|sequence| sequence.schema))
 }
 
 fn relation(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<RightsTarget>, SqlError> {
@@ -214,11 +225,11 @@ fn owned_relation(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<W
 /// To make something in the schema that a name says.
 fn creation(name: &ObjectName, temporary: bool, resolver: &Resolver<'_>) -> Option<Want> {
     let (schema, _) = split(name).ok()?;
-    if temporary || schema.as_deref() == Some(TEMP_ALIAS) {
+    let target = resolver.target_schema(schema.as_deref()).ok();
+    if temporary || schema.as_deref() == Some(TEMP_ALIAS) || target.as_ref().is_some_and(|schema| schema.id == TEMP_SCHEMA) {
         return Some(Want::whole(RightsTarget::Database(resolver.catalog.database), Rights::TEMPORARY));
     }
-    let schema = resolver.target_schema(schema.as_deref()).ok()?;
-    Some(Want::whole(RightsTarget::Schema(schema.id), Rights::CREATE))
+    Some(Want::whole(RightsTarget::Schema(target?.id), Rights::CREATE))
 }
 
 fn of_create_table(create: &CreateTable, resolver: &Resolver<'_>) -> Result<Vec<Want>, SqlError> {
@@ -288,19 +299,6 @@ fn default_sequences(table: &TableDef, listed: &[String]) -> Vec<Want> {
     sequences.map(|id| Want::whole(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)).collect()
 }
 
-/// Tables, and those whose foreign keys point at them, be it through others.
-fn with_referencing(mut ids: BTreeSet<TableId>, catalog: &Catalog) -> BTreeSet<TableId> {
-    loop {
-        let refers = |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if ids.contains(references));
-        let further = catalog.tables.values().filter(|table| !ids.contains(&table.id) && table.constraints.iter().any(|c| refers(&c.kind)));
-        let further: Vec<TableId> = further.map(|table| table.id).collect();
-        if further.is_empty() {
-            return ids;
-        }
-        ids.extend(further);
-    }
-}
-
 /// What a statement names: relations, and by what names columns.
 #[derive(Default)]
 struct Mentions {
@@ -315,8 +313,6 @@ struct Mentions {
     everything_of: HashSet<String>,
     /// ON CONFLICT ON CONSTRAINT, which reads its columns: of which table, and its name.
     arbiters: Vec<(ObjectName, String)>,
-    /// FOR UPDATE and its kind.
-    locks: bool,
     /// The aliases of the joins in parentheses that are under way.
     joins: Vec<Option<String>>,
     /// The next relation is the one that a statement changes.
@@ -511,9 +507,6 @@ impl Mentions {
             };
             columns.iter_mut().zip(&factor.renamed).for_each(|((_, column), renamed)| column.clone_from(renamed));
             let names: Vec<&str> = factor.aliases.iter().chain([&name]).map(String::as_str).collect();
-            if self.locks && !factor.is_target {
-                add(Want::Right { on: RightsTarget::Relation(id), any_of: Rights::UPDATE | Rights::DELETE, columns: Columns::Any });
-            }
             match self.reading(id, &columns, &names) {
                 // What is changed need not be looked at.
                 Want::Right { columns: Columns::Any, .. } if factor.is_target => {}
@@ -524,15 +517,19 @@ impl Mentions {
     }
 }
 
-/// Catalogs of the system that show what only superusers may see.
 fn secrets(name: &ObjectName) -> Option<Want> {
     let (schema, name) = split(name).ok()?;
-    let kind = match name.as_str() {
+    (schema.as_deref() == Some("pg_catalog") && secrets_refusal(&name).is_some()).then_some(Want::Secrets(name))
+}
+
+/// 42501 for a system catalog that only superusers may read; `None` for the others.
+pub(crate) fn secrets_refusal(name: &str) -> Option<SqlError> {
+    let kind = match name {
         "pg_authid" => "table",
         "pg_shadow" => "view",
         _ => return None,
     };
-    (schema.as_deref() == Some("pg_catalog")).then_some(Want::Secrets { kind, name })
+    Some(SqlError::new("42501", format!("permission denied for {kind} {name}")))
 }
 
 impl Visitor for Mentions {
@@ -557,11 +554,6 @@ impl Visitor for Mentions {
             Statement::Merge(merge) => self.merge(merge),
             _ => {}
         }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-        self.locks |= !query.locks.is_empty();
         ControlFlow::Continue(())
     }
 

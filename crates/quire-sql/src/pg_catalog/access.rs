@@ -13,9 +13,10 @@ use quire_types::{
 };
 
 use crate::SqlError;
-use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG, TEMP_SCHEMA};
+use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::reg_casts::schema_oid;
+use crate::names::required_rights::secrets_refusal;
 use crate::pg_catalog::object_names;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
@@ -188,16 +189,15 @@ pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
 /// What of the catalog a role may know of by `information_schema`: what it has a right on.
 pub(super) fn visible_to(role: RoleId, catalog: &Catalog) -> Catalog {
     let mut visible = catalog.clone();
-    let sees = |schema: SchemaId, id: TableId, kind: ObjectKind| {
+    let sees = |id: TableId, kind: ObjectKind| {
         let on = RightsTarget::Relation(id);
         let of_column = |on: &RightsTarget| matches!(on, RightsTarget::Column(of, _) if *of == id);
-        schema == TEMP_SCHEMA
-            || !catalog.rights_of(role, on, kind.rights() | Rights::OWNERSHIP).is_empty()
+        !catalog.rights_of(role, on, kind.rights() | Rights::OWNERSHIP).is_empty()
             || catalog.access.grants.keys().any(|on| of_column(on) && !catalog.rights_of(role, *on, ObjectKind::Column.rights()).is_empty())
     };
-    visible.tables.retain(|id, table| sees(table.schema, *id, ObjectKind::Table));
-    visible.views.retain(|id, view| sees(view.schema, *id, ObjectKind::Table));
-    visible.sequences.retain(|id, sequence| sees(sequence.schema, *id, ObjectKind::Sequence));
+    visible.tables.retain(|id, _| sees(*id, ObjectKind::Table));
+    visible.views.retain(|id, _| sees(*id, ObjectKind::Table));
+    visible.sequences.retain(|id, _| sees(*id, ObjectKind::Sequence));
     visible
 }
 
@@ -470,7 +470,7 @@ fn on_relations(cell: &ScopeCell, args: &[ArrayRef], rows: usize, kind: ObjectKi
 /// The system's own relations are for everybody to read, but for passwords.
 fn on_system_relation(catalog: &Catalog, id: i64, role: RoleId, wanted: &[(Rights, bool)]) -> Option<bool> {
     let relation = crate::pg_catalog::row_cache::system_relation(id)?;
-    let is_open = !["pg_authid", "pg_shadow"].contains(&relation.name);
+    let is_open = secrets_refusal(relation.name).is_none();
     let reads = wanted.iter().any(|(right, grantable)| *right == Rights::SELECT && !grantable);
     Some(catalog.access.is_superuser(role) || is_open && reads)
 }

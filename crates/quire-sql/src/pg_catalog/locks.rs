@@ -14,6 +14,7 @@ use quire_functions::functions::sql_error;
 use quire_kit::task;
 
 use crate::SqlError;
+use crate::base::as_of::SNAPSHOT_LOCKS;
 use crate::base::errors::client_error;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::postgres::oids::database_oid;
@@ -23,7 +24,7 @@ pub(super) fn register(context: &SessionContext, client: &StorageClient) {
 }
 
 pub(super) async fn rows(client: &StorageClient) -> Result<Vec<Row>, SqlError> {
-    Ok(client.listed_locks().await.map_err(client_error)?.iter().map(row).collect())
+    Ok(client.listed_locks().await.map_err(client_error)?.iter().filter(|listed| listed.lock.database != SNAPSHOT_LOCKS).map(row).collect())
 }
 
 fn row(ListedLock { lock, pid, is_granted }: &ListedLock) -> Row {

@@ -63,10 +63,12 @@ use quire_client::StorageClient;
 use quire_types::PUBLIC;
 
 use crate::names::extension_types;
+use crate::names::required_rights::secrets_refusal;
 use crate::names::user_types;
 use crate::pg_catalog::rows::Row;
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::planner::catalog_provider::Database;
+use crate::planner::refused_relation::RefusedRelation;
 use crate::postgres::fixed_rows;
 use crate::postgres::relations::{self, Relation};
 use crate::transaction::scope::ScopeCell;
@@ -109,6 +111,9 @@ impl SystemSchema {
         async move {
             let Some(relation) = relations::find(self.schema, name) else { return Ok(None) };
             let schema = relation.arrow();
+            if let Some(refusal) = secrets_refusal(name).filter(|_| !self.cell.permits.has_secrets()) {
+                return Ok(Some(Arc::new(RefusedRelation { schema, refusal }) as Arc<dyn TableProvider>));
+            }
             let from_storage = match name {
                 "quire_holds" => Some(holds::rows(&self.client, &self.cell).await),
                 "pg_locks" => Some(locks::rows(&self.client).await),

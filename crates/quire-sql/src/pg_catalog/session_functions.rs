@@ -131,10 +131,14 @@ fn current_setting(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Arra
 fn set_config(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (names, values) = (text_of(argument(args, 0)?)?, text_of(argument(args, 1)?)?);
     let is_local = flags(args, 2)?;
-    let mut settings = cell.settings().lock();
+    let catalog = cell.catalog();
     let mut out = vec![];
     for (row, (name, value)) in names.as_string::<i32>().iter().zip(values.as_string::<i32>()).enumerate() {
         let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
+        if let Some(value) = value {
+            cell.check_setting(name, value, &catalog.access)?;
+        }
+        let mut settings = cell.settings().lock();
         match value {
             Some(value) if is_local(row) => settings.set_local(name, value)?,
             Some(value) => settings.set(name, value)?,

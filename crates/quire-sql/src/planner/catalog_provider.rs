@@ -24,6 +24,7 @@ use crate::planner::inherited_rows::{Beside, with_system_columns};
 use crate::planner::query::with_true_relations;
 use crate::planner::view_relations::Reads;
 use crate::syntax::parse;
+use crate::table::permits::Purpose;
 use crate::transaction::row_locks;
 use crate::transaction::scope::ScopeCell;
 
@@ -156,9 +157,10 @@ impl RowIdSchema {
             let Some(def) = catalog.table_by_name(self.schema.id, name) else { return Ok(None) };
             if !def.stands_alone() && !self.only {
                 self.cell.refuse_policies(def)?;
-                return self.cell.shown_table(def, false, Beside { row_ids: Some(&self.column), system: self.system }).await.map(Some);
+                let beside = Beside { row_ids: Some(&self.column), system: self.system };
+                return self.cell.shown_table(def, false, beside, Purpose::Find).await.map(Some);
             }
-            let Some(table) = self.cell.new_table(def.id).await? else { return Ok(None) };
+            let Some(table) = self.cell.new_table(def.id, Purpose::Find).await? else { return Ok(None) };
             let table = table.with_row_ids(&self.column);
             let rows = match self.commands.is_empty() {
                 true => Arc::new(table) as Arc<dyn TableProvider>,
@@ -234,15 +236,16 @@ impl UserSchema {
         async move {
             let catalog = self.cell.get().catalog;
             if let Some(def) = catalog.table_by_name(self.schema.id, name) {
+                let purpose = if self.has_all_rows { Purpose::Constraint } else { Purpose::Select };
                 // All rows are a table's own, to foreign keys and to who alters it; a partitioned one has none.
                 let shows_others = if self.has_all_rows { def.is_partitioned() } else { !def.stands_alone() };
                 if shows_others && !self.only {
                     if !self.has_all_rows {
                         self.cell.refuse_policies(def)?;
                     }
-                    return self.cell.shown_table(def, self.only, Beside { row_ids: None, system: self.system }).await.map(Some);
+                    return self.cell.shown_table(def, self.only, Beside { row_ids: None, system: self.system }, purpose).await.map(Some);
                 }
-                let Some(table) = self.cell.new_table(def.id).await? else { return Ok(None) };
+                let Some(table) = self.cell.new_table(def.id, purpose).await? else { return Ok(None) };
                 if self.system {
                     let rows = self.cell.rows_for_session(table.with_row_ids(ROW_ID_FIELD), &[PolicyCommand::Select]).await?;
                     return with_system_columns(rows, def, ROW_ID_FIELD, false).map(Some);

@@ -22,6 +22,7 @@ use crate::names::updatable_views::{ChangedView, PlainView, role_within};
 use crate::planner::row_security;
 use crate::syntax::expressions::{self, column_of};
 use crate::syntax::queries;
+use crate::table::permits::Purpose;
 use crate::transaction::scope::ScopeCell;
 
 /// The view there, and the relation that its text reads.
@@ -144,7 +145,7 @@ impl ChangedViewRows {
         if let Some(view) = catalog.views.get(&self.base) {
             return self.cell.plan_view(view, &Within::default()).await;
         }
-        let table = self.cell.new_table(self.base).await?.ok_or_else(gone)?.with_row_ids(ROW_ID_FIELD);
+        let table = self.cell.new_table(self.base, Purpose::Find).await?.ok_or_else(gone)?.with_row_ids(ROW_ID_FIELD);
         let role = role_within(&self.view, self.cell.identity().map_err(sql_error)?.current, &catalog);
         match self.cell.restriction(self.base, role, &Within::default()).map_err(sql_error)? {
             None => Ok(Arc::new(table)),

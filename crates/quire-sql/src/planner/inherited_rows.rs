@@ -20,6 +20,7 @@ use crate::planner::row_security::column_of;
 use crate::planner::system_columns::{ROW_PLACE, TABLE_OID};
 use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
+use crate::table::permits::Purpose;
 use crate::table::row_places;
 use crate::transaction::row_locks::id_among;
 use crate::transaction::scope::ScopeCell;
@@ -74,12 +75,13 @@ impl ScopeCell {
         only: bool,
         columns: &[ShownColumn],
         beside: Beside<'_>,
+        purpose: Purpose,
     ) -> Result<LogicalPlan> {
         let catalog = self.catalog();
         let tables = if only { vec![of.clone()] } else { catalog.with_rows(of) };
         let mut inputs = vec![];
         for (place, table) in tables.into_iter().enumerate() {
-            inputs.push(Arc::new(self.rows_of_one((&table, place), of, &catalog, columns, beside).await?));
+            inputs.push(Arc::new(self.rows_of_one((&table, place), of, &catalog, columns, beside, purpose).await?));
         }
         match inputs.len() {
             0 => no_rows(of, columns, beside),
@@ -89,9 +91,15 @@ impl ScopeCell {
     }
 
     /// Likewise, all columns as a relation.
-    pub(crate) async fn shown_table(&self, of: &Arc<TableDef>, only: bool, beside: Beside<'_>) -> Result<Arc<dyn TableProvider>> {
+    pub(crate) async fn shown_table(
+        &self,
+        of: &Arc<TableDef>,
+        only: bool,
+        beside: Beside<'_>,
+        purpose: Purpose,
+    ) -> Result<Arc<dyn TableProvider>> {
         let columns: Vec<ShownColumn> = of.columns.iter().map(|column| (column.name.clone(), column.name.clone())).collect();
-        Ok(Arc::new(ViewTable::new(self.shown_rows(of, only, &columns, beside).await?, None)))
+        Ok(Arc::new(ViewTable::new(self.shown_rows(of, only, &columns, beside, purpose).await?, None)))
     }
 
     async fn rows_of_one(
@@ -101,9 +109,10 @@ impl ScopeCell {
         catalog: &Catalog,
         columns: &[ShownColumn],
         beside: Beside<'_>,
+        purpose: Purpose,
     ) -> Result<LogicalPlan> {
         let gone = || DataFusionError::Internal(format!("table {} is gone", table.name));
-        let rows = self.new_table(table.id).await?.ok_or_else(gone)?;
+        let rows = self.new_table(table.id, purpose).await?.ok_or_else(gone)?;
         let rows = rows.placed(placed(table, shown_in, catalog, self.source()).map_err(sql_error)?);
         let own = |name: &str| Expr::Column(column_of(&table.name, name));
         let ids = beside.row_ids.or(beside.system.then_some(ROW_ID_FIELD));

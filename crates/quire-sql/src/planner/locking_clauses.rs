@@ -213,6 +213,7 @@ impl Locker<'_> {
             return refuse("the nullable side of an outer join");
         }
         let table = catalog.table_by_name(in_schema.id, &relation).cloned().ok_or_else(|| missing_relation(name))?;
+        self.session.require_to_lock(table.id, self.transaction)?;
         let (number, lock) = self.new_lock(&table, clause.lock_type == LockType::Update);
         *name = PlannerSchema::Locked { schema, system: false, lock: number }.relation(&relation);
         Ok(Some((number, lock)))

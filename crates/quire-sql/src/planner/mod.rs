@@ -71,6 +71,7 @@ pub(crate) mod plan_cache;
 pub(crate) mod query;
 mod range_operators;
 pub(crate) mod recursive_types;
+pub(crate) mod refused_relation;
 mod refused_subqueries;
 pub(crate) mod repeated_keys;
 pub(crate) mod rights;

@@ -45,6 +45,7 @@ use crate::planner::plan_cache::plan_tables::{table_of, with_tables};
 use crate::planner::plan_cache::statement_key::{Asked, COLUMN_BYTES, Named, bytes_of, named};
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
+use crate::table::permits::Purpose;
 use crate::table::provider::{Manifests, QuireTable};
 use crate::transaction::scope::ScopeCell;
 
@@ -163,7 +164,7 @@ impl Kept {
         let mut read: HashMap<TableId, Arc<QuireTable>> = HashMap::new();
         for Scanned { table, .. } in &self.scans {
             if !read.contains_key(table) {
-                read.extend(cell.new_table(*table).await?.map(|now| (*table, Arc::new(now))));
+                read.extend(cell.new_table(*table, Purpose::Select).await?.map(|now| (*table, Arc::new(now))));
             }
         }
         let mut tables = vec![];

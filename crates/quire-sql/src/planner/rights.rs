@@ -1,18 +1,24 @@
-//! Checks whether the session's role may do what a statement needs, before any part of it runs.
+//! Checks whether the session's role may do what a statement needs, before any part of it runs. What the check finds becomes the
+//! statement's [permits](crate::table::permits), without which no table is opened.
 
-use std::sync::Arc;
-
-use datafusion::sql::sqlparser::ast::Statement;
-use quire_types::{Catalog, ColumnId, FIRST_ROLE, Isolation, Need, PolicyCommand, Rights, RightsTarget, RoleId, TableId};
+use datafusion::sql::sqlparser::ast::{Expr, Statement};
+use quire_types::{
+    Catalog, ColumnId, FIRST_ROLE, FunctionDef, Isolation, Need, PolicyCommand, Rights, RightsTarget, RoleId, TableId, ViewRead,
+};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::client_error;
 use crate::names::materialized_views::query_of;
-use crate::names::required_rights::{self, Columns, Want};
+use crate::names::required_rights::{self, Columns, Want, schema_of, secrets_refusal, selected};
 use crate::names::resolver::Resolver;
 use crate::names::updatable_views::{PlainView, has_instead, role_within};
 use crate::planner::statement_context::StatementContext;
+use crate::syntax::ast::has_subquery;
+use crate::syntax::user_calls::calls_function;
+use crate::table::permits::{Checked, CheckedRight};
+use crate::transaction::earlier_rights;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 /// Rights to change something. A commit needs them still; what was read is read.
@@ -36,12 +42,66 @@ struct Asker<'a> {
     catalog: &'a Catalog,
     /// What others have changed since the transaction's snapshot: rights are those of now.
     latest: Option<&'a Catalog>,
+    /// The catalog is that of an earlier point, of which the session may use only what `latest` still has.
+    is_earlier: bool,
+    named_by: NamedBy,
+}
+
+/// The text that names a relation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NamedBy {
+    Statement,
+    View,
+    Policy,
+}
+
+/// The rights that a check has found.
+#[derive(Default)]
+struct Found {
+    /// For the commit.
+    needs: Vec<Need>,
+    /// For the statement.
+    checked: Checked,
+}
+
+impl ScopeCell {
+    fn asker<'a>(&self, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Asker<'a>, SqlError> {
+        let is_earlier = self.restricted_point()?.is_some();
+        Ok(Asker { role, user: role, catalog, latest, is_earlier, named_by: NamedBy::Statement })
+    }
+
+    /// 42501 unless `role`, to which a policy of the table applies, may read what the policy's condition reads.
+    pub(crate) fn allow_policy(&self, table: &str, condition: &Expr, reads: &[ViewRead], role: RoleId) -> Result<(), SqlError> {
+        // No policy applies to the first role: CREATE POLICY only tries the condition as that role.
+        if role == FIRST_ROLE.0 || !has_subquery(condition) && !calls_function(condition) {
+            return Ok(());
+        }
+        if self.restricted_point()?.is_some_and(|point| !self.is_imported(point)) {
+            // The condition would see other tables as they were, and so admit a role that has been shut out since.
+            return Err(denied(format!("permission denied for table {table}"))
+                .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point."));
+        }
+        let (catalog, latest) = (self.catalog(), self.newest_catalog());
+        let user = self.identity()?.current;
+        let asker = Asker { user, named_by: NamedBy::Policy, ..self.asker(role, &catalog, latest.as_deref())? };
+        self.permits.add(asker.check_all(&required_rights::of_stored(condition, reads, &catalog))?.checked);
+        Ok(())
+    }
 }
 
 impl StatementContext {
-    /// Whether everything is allowed, as to the first role.
-    pub(crate) fn is_first_role(&self) -> Result<bool, SqlError> {
-        Ok(self.cell.identity()?.current == FIRST_ROLE.0)
+    /// Whether nothing is to be checked: the role is the first one, and not just within a function that another role calls at an earlier
+    /// point.
+    fn is_unchecked(&self, role: RoleId, transaction: &Transaction) -> Result<bool, SqlError> {
+        Ok(role == FIRST_ROLE.0 && (transaction.as_of.is_none() || self.cell.restricted_point()?.is_none()))
+    }
+
+    /// 42501 unless the session's role may run a statement whose names are resolved.
+    pub(crate) async fn authorize(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let wants = if self.is_unchecked(self.cell.identity()?.current, transaction)? { vec![] } else { self.wants(statement)? };
+        self.allow(&wants, transaction).await?;
+        self.selected = selected(&wants);
+        Ok(())
     }
 
     /// What a statement needs whose names are resolved, at the current scope.
@@ -50,21 +110,28 @@ impl StatementContext {
         required_rights::wants(statement, &Resolver { catalog: &catalog, search_path: &path })
     }
 
-    /// 42501 unless the session's role may do all that a statement wants. The transaction takes note of who it is.
+    /// 42501 unless the session's role may do all that a statement wants. The statement gets its permits, and the transaction takes note of
+    /// who it is.
     pub(crate) async fn allow(&self, wants: &[Want], transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         self.cell.set_newest_catalog(None);
-        if role == FIRST_ROLE.0 {
+        if self.is_unchecked(role, transaction)? {
+            self.cell.permits.replace(Checked { everything: true, ..Checked::default() });
             transaction.acts_as(role, []);
             return Ok(());
         }
         let latest = match transaction.isolation {
-            Isolation::ReadCommitted => None,
+            Isolation::ReadCommitted if transaction.as_of.is_none() => None,
             // Its snapshot may be old.
             _ => Some(self.of_database(self.engine.client.snapshot().await.map_err(client_error)?.as_ref())?.catalog.clone()),
         };
         self.cell.set_newest_catalog(latest.clone());
-        let needs = self.needs(role, wants, transaction.catalog(), latest)?;
+        if let (Some(point), Some(latest)) = (transaction.as_of, &latest) {
+            self.cell.check_point(point, &latest.access)?;
+        }
+        let asker = self.cell.asker(role, transaction.catalog(), latest.as_deref())?;
+        let Found { needs, checked } = asker.check_all(wants)?;
+        self.cell.permits.replace(Checked { everything: asker.is_superuser() && !asker.is_earlier, ..checked });
         transaction.acts_as(role, needs.into_iter().filter(|need| !(need.any_of & TO_CHANGE).is_empty()));
         Ok(())
     }
@@ -80,42 +147,56 @@ impl StatementContext {
             || catalog.access.grants.keys().filter(|on| of_column(on)).any(|on| catalog.allows(&Need { role, on: *on, any_of }))
     }
 
-    /// Likewise, of a statement that is only looked at.
+    /// 42501 unless the session's role may do what a statement wants that is only described. The statement gets no permit.
     pub(crate) fn allows(&self, wants: &[Want]) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
-            self.needs(role, wants, &self.cell.catalog(), None)?;
+            self.cell.asker(role, &self.cell.catalog(), None)?.check_all(wants)?;
         }
         Ok(())
     }
 
     /// 42501 unless the session's role has one of these rights, or is the owner.
     pub(crate) fn require(&self, on: RightsTarget, any_of: Rights, transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.require_also(Want::whole(on, any_of), None, transaction)
+    }
+
+    /// 42501 unless the session's role may lock rows of a table: FOR UPDATE and FOR SHARE need UPDATE on a column.
+    pub(crate) fn require_to_lock(&self, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let want = Want::Right { on: RightsTarget::Relation(table), any_of: Rights::UPDATE, columns: Columns::Any };
+        self.require_also(want, self.cell.newest_catalog().as_deref(), transaction)
+    }
+
+    /// Checks what a statement finds out that it needs while it runs.
+    fn require_also(&self, want: Want, latest: Option<&Catalog>, transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
-        let mut needs = vec![];
+        let mut found = Found::default();
         if role != FIRST_ROLE.0 {
-            needs = self.needs(role, &[Want::whole(on, any_of)], transaction.catalog(), None)?;
+            found = self.cell.asker(role, transaction.catalog(), latest)?.check_all(&[want])?;
         }
-        transaction.acts_as(role, needs);
+        self.cell.permits.add(found.checked);
+        transaction.acts_as(role, found.needs);
         Ok(())
     }
 
     /// 42501 unless the session's role may fill a materialized view anew, and its owner may read what it shows.
     pub(crate) fn require_refresh(&self, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.require(RightsTarget::Relation(table), Rights::OWNERSHIP, transaction)?;
-        let catalog = transaction.catalog();
-        let role = self.cell.identity()?.current;
-        let asker = Asker { role, user: role, catalog, latest: None };
-        query_of(catalog, table).map_or(Ok(()), |query| asker.check_view(query.id, &mut vec![]))
+        let Some(query) = query_of(transaction.catalog(), table) else { return Ok(()) };
+        let mut found = Found::default();
+        self.cell.asker(self.cell.identity()?.current, transaction.catalog(), None)?.check_view(query.id, None, &mut found)?;
+        self.cell.permits.add(found.checked);
+        Ok(())
     }
 
-    fn needs(&self, role: RoleId, wants: &[Want], catalog: &Catalog, latest: Option<Arc<Catalog>>) -> Result<Vec<Need>, SqlError> {
-        let asker = Asker { role, user: role, catalog, latest: latest.as_deref() };
-        let mut needs = vec![];
-        for want in wants {
-            asker.check(want, &mut needs)?;
+    /// 42501 for a function of an earlier point that has been dropped or redefined since, unless the session's role is a superuser.
+    pub(crate) fn check_still_defined(&self, function: &FunctionDef) -> Result<(), SqlError> {
+        if self.cell.restricted_point()?.is_none() {
+            return Ok(());
         }
-        Ok(needs)
+        // The transaction took a snapshot of the present together with the earlier point.
+        let now = self.engine.client.known_view().unwrap_or_default();
+        earlier_rights::check_function(function, &self.cell.catalog(), &now.catalog)
     }
 }
 
@@ -130,54 +211,77 @@ impl Asker<'_> {
         self.catalog.allows(need) && of_others.is_none_or(|latest| latest.allows(need))
     }
 
-    fn check(&self, want: &Want, needs: &mut Vec<Need>) -> Result<(), SqlError> {
-        let (on, any_of, columns) = match want {
-            Want::Right { on, any_of, columns } => (*on, *any_of, columns),
-            Want::Secrets { kind, name } => {
-                return match self.catalog.access.is_superuser(self.role) {
-                    true => Ok(()),
-                    false => Err(denied(format!("permission denied for {kind} {name}"))),
-                };
+    fn is_superuser(&self) -> bool {
+        self.catalog.access.is_superuser(self.role) && self.latest.is_none_or(|latest| latest.access.is_superuser(self.role))
+    }
+
+    fn check_all(&self, wants: &[Want]) -> Result<Found, SqlError> {
+        let mut found = Found::default();
+        wants.iter().try_for_each(|want| self.check(want, &mut found))?;
+        Ok(found)
+    }
+
+    fn check(&self, want: &Want, found: &mut Found) -> Result<(), SqlError> {
+        match want {
+            Want::Secrets(name) => {
+                if let Some(refusal) = secrets_refusal(name).filter(|_| !self.is_superuser()) {
+                    return Err(refusal);
+                }
+                found.checked.secrets = true;
+                Ok(())
             }
-        };
-        if let RightsTarget::Relation(id) = on {
-            let Some(schema) = self.schema_of(id) else { return Ok(()) };
-            if schema == TEMP_SCHEMA {
-                // Its own: nobody else sees it.
-                return Ok(());
+            Want::Right { on: RightsTarget::Relation(id), any_of, columns } => self.check_relation(*id, *any_of, columns, found),
+            Want::Right { on, any_of, columns } => {
+                self.check_right(Need { role: self.role, on: *on, any_of: *any_of }, columns, &mut found.needs)
             }
-            let usage = Need { role: self.role, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
-            if !self.allows(&usage) {
-                return Err(denied(self.catalog.denial(&usage)));
-            }
-        }
-        let whole = Need { role: self.role, on, any_of };
-        if self.allows(&whole) {
-            needs.push(whole);
-        } else {
-            self.check_columns(&whole, columns, needs)?;
-        }
-        if let RightsTarget::Relation(id) = on
-            && !(any_of & (Rights::INSERT | Rights::UPDATE | Rights::DELETE)).is_empty()
-            && self.catalog.tables.get(&id).is_some_and(|table| table.row_security.enabled)
-        {
-            // Who writes without being asked by policies must be allowed to still when it commits.
-            let all_rows = Need { any_of: Rights::ALL_ROWS, ..whole };
-            needs.extend(self.allows(&all_rows).then_some(all_rows));
-        }
-        match on {
-            RightsTarget::Relation(id) if any_of == Rights::SELECT => self.check_view(id, needs),
-            RightsTarget::Relation(id) => self.check_changed_view(id, any_of, columns, needs),
-            _ => Ok(()),
         }
     }
 
-    fn schema_of(&self, id: TableId) -> Option<quire_types::SchemaId> {
-        let catalog = self.catalog;
-        let table = catalog.tables.get(&id).map(|table| table.schema);
-        table
-            .or_else(|| catalog.views.get(&id).map(|view| view.schema))
-            .or_else(|| catalog.sequences.get(&id).map(|sequence| sequence.schema))
+    fn check_relation(&self, id: TableId, any_of: Rights, columns: &Columns, found: &mut Found) -> Result<(), SqlError> {
+        // A statement is told of a relation that is gone when it runs.
+        let Some(schema) = schema_of(id, self.catalog) else { return Ok(()) };
+        let whole = Need { role: self.role, on: RightsTarget::Relation(id), any_of };
+        let listed = if let Columns::Each(listed) = columns { Some(listed) } else { None };
+        if schema == TEMP_SCHEMA {
+            // The log knows no temporary relation, so the commit has no need of it.
+            self.check_right(whole, columns, &mut vec![])?;
+        } else {
+            let usage = Need { role: self.role, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
+            if self.named_by != NamedBy::Policy && !self.allows(&usage) {
+                return Err(denied(self.catalog.denial(&usage)));
+            }
+            if let Some(now) = self.latest.filter(|_| self.is_earlier) {
+                earlier_rights::check_relation(id, listed.map_or(&[], Vec::as_slice), self.catalog, now)?;
+            }
+            self.check_right(whole, columns, &mut found.needs)?;
+            if !(any_of & (Rights::INSERT | Rights::UPDATE | Rights::DELETE)).is_empty()
+                && self.catalog.tables.get(&id).is_some_and(|table| table.row_security.enabled)
+            {
+                // Who writes without being asked by policies must be allowed to still when it commits.
+                let all_rows = Need { any_of: Rights::ALL_ROWS, ..whole };
+                found.needs.extend(self.allows(&all_rows).then_some(all_rows));
+            }
+        }
+        let assigned = listed.filter(|_| matches!(any_of, Rights::INSERT | Rights::UPDATE)).cloned();
+        found.checked.relations.push(CheckedRight {
+            relation: id,
+            rights: any_of,
+            is_direct: self.named_by == NamedBy::Statement,
+            assigned,
+        });
+        match any_of {
+            Rights::SELECT => self.check_view(id, None, found),
+            _ => self.check_changed_view(id, any_of, columns, found),
+        }
+    }
+
+    /// A right on the whole, or on enough of its columns.
+    fn check_right(&self, whole: Need, columns: &Columns, needs: &mut Vec<Need>) -> Result<(), SqlError> {
+        if !self.allows(&whole) {
+            return self.check_columns(&whole, columns, needs);
+        }
+        needs.push(whole);
+        Ok(())
     }
 
     /// Rights on columns, where there is none on the whole.
@@ -215,14 +319,18 @@ impl Asker<'_> {
     }
 
     /// What is changed through a view, its owner must be allowed to change, or whoever asks.
-    fn check_changed_view(&self, id: TableId, any_of: Rights, columns: &Columns, needs: &mut Vec<Need>) -> Result<(), SqlError> {
+    fn check_changed_view(&self, id: TableId, any_of: Rights, columns: &Columns, found: &mut Found) -> Result<(), SqlError> {
         let command = match any_of {
             Rights::INSERT => PolicyCommand::Insert,
             Rights::UPDATE => PolicyCommand::Update,
             Rights::DELETE => PolicyCommand::Delete,
             _ => return Ok(()),
         };
-        let Some(view) = self.catalog.views.get(&id).filter(|_| !has_instead(id, command, self.catalog)) else { return Ok(()) };
+        let Some(view) = self.catalog.views.get(&id) else { return Ok(()) };
+        if has_instead(id, command, self.catalog) {
+            // The triggers of UPDATE and DELETE get the rows that the view shows.
+            return if command == PolicyCommand::Insert { Ok(()) } else { self.check_view(id, None, found) };
+        }
         // One that takes no changes says so when it is to be changed.
         let Ok(plain) = PlainView::of(view, self.catalog) else { return Ok(()) };
         let below = |column: &ColumnId| {
@@ -233,19 +341,21 @@ impl Asker<'_> {
             Columns::Each(columns) => Columns::Each(columns.iter().filter_map(below).collect()),
             other => other.clone(),
         };
-        let changer = Asker { role: role_within(view, self.user, self.catalog), ..*self };
-        changer.check(&Want::Right { on: RightsTarget::Relation(plain.from.id), any_of, columns }, needs)
+        let changer = Asker { role: role_within(view, self.user, self.catalog), named_by: NamedBy::View, ..*self };
+        changer.check_relation(plain.from.id, any_of, &columns, found)?;
+        self.check_view(id, Some(plain.from.id), found)
     }
 
-    /// What a view reads, its owner must be allowed to, or whoever asks.
-    fn check_view(&self, id: TableId, needs: &mut Vec<Need>) -> Result<(), SqlError> {
+    /// What a view reads, its owner must be allowed to, or whoever asks. The relation that is `changed` through the view needs no SELECT,
+    /// unless a subquery names it again.
+    fn check_view(&self, id: TableId, changed: Option<TableId>, found: &mut Found) -> Result<(), SqlError> {
         let Some(view) = self.catalog.views.get(&id) else { return Ok(()) };
-        let role = role_within(view, self.user, self.catalog);
-        // Who may do everything is asked nothing, unless a view below reads as somebody else.
-        if self.catalog.access.is_superuser(role) && !self.catalog.views.values().any(|view| view.options.security_invoker) {
-            return Ok(());
+        let reader = Asker { role: role_within(view, self.user, self.catalog), named_by: NamedBy::View, ..*self };
+        let mut wants = required_rights::of_view(view, self.catalog)?;
+        let is_changed = |want: &Want| matches!(want, Want::Right { on: RightsTarget::Relation(read), .. } if Some(*read) == changed);
+        if wants.iter().filter(|want| is_changed(want)).count() == 1 {
+            wants.retain(|want| !is_changed(want));
         }
-        let reader = Asker { role, ..*self };
-        required_rights::of_view(view, self.catalog)?.iter().try_for_each(|want| reader.check(want, needs))
+        wants.iter().try_for_each(|want| reader.check(want, found))
     }
 }

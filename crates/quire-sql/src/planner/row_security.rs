@@ -22,7 +22,7 @@ use quire_types::{
 use quire_walk::Walk;
 
 use crate::SqlError;
-use crate::base::builtin::{DATABASE, TEMP_SCHEMA};
+use crate::base::builtin::DATABASE;
 use crate::names::planner_schema::{PlannerSchema, Within};
 use crate::names::view_references;
 use crate::planner::node_expressions::rewritten;
@@ -73,9 +73,7 @@ impl ScopeCell {
     pub(crate) fn restriction(&self, id: TableId, role: RoleId, within: &Within) -> Result<Option<Restricted>, SqlError> {
         let Some((catalog, table)) = self.defined_now(id).filter(|(_, table)| table.row_security.enabled) else { return Ok(None) };
         let on = RightsTarget::Relation(id);
-        // A temporary table is the session's own.
-        let is_own = table.schema == TEMP_SCHEMA && !table.row_security.forced;
-        if is_own || catalog.allows(&Need { role, on, any_of: Rights::ALL_ROWS }) {
+        if catalog.allows(&Need { role, on, any_of: Rights::ALL_ROWS }) {
             return Ok(None);
         }
         if !self.settings().lock().in_force().row_security {
@@ -195,7 +193,9 @@ impl ScopeCell {
         let is_using = policy.using.as_ref().is_some_and(|using| std::ptr::eq(using, expr));
         let schema = PlannerSchema::Policy { table: def.id, policy: policy.id, is_using, role, within: within.clone() };
         let rows = queries::table(schema.relation(OWN_TABLE), Some(quoted(&own.name)));
-        let mut query = Statement::Query(queries::any(rows, parse_sql_expression(&expr.sql).map_err(sql_error)?));
+        let condition = parse_sql_expression(&expr.sql).map_err(sql_error)?;
+        self.allow_policy(&def.name, &condition, &expr.reads, role).map_err(sql_error)?;
+        let mut query = Statement::Query(queries::any(rows, condition));
         view_references::pin(&mut query, &expr.reads, &schema);
         rewrite(&mut query, true).map_err(sql_error)?;
         let gone = || DataFusionError::Internal("the session of this policy is gone".into());

@@ -9,6 +9,7 @@ use datafusion::catalog::{MemTable, TableProvider};
 use datafusion::common::Result;
 use quire_types::{SequenceDef, SqlType};
 
+use crate::planner::refused_relation::RefusedRelation;
 use crate::transaction::scope::ScopeCell;
 
 /// What a sequence has as a relation.
@@ -16,8 +17,11 @@ pub(crate) const COLUMNS: [(&str, SqlType); 3] = [("last_value", SqlType::Int8),
 
 /// `SELECT * FROM s`.
 pub(crate) fn as_relation(cell: &ScopeCell, sequence: &SequenceDef) -> Result<Arc<dyn TableProvider>> {
-    let position = cell.sequence_position(sequence);
     let schema = Arc::new(Schema::new(COLUMNS.iter().map(|(name, ty)| Field::new(*name, ty.arrow(), false)).collect::<Vec<_>>()));
+    if let Err(refusal) = cell.permits.sequence(sequence.id, &cell.catalog()) {
+        return Ok(Arc::new(RefusedRelation { schema, refusal }));
+    }
+    let position = cell.sequence_position(sequence);
     let batch = RecordBatch::try_new(
         schema.clone(),
         vec![

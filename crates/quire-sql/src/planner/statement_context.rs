@@ -159,7 +159,10 @@ impl StatementContext {
         let catalog = self.cell.get().catalog;
         if !catalog.functions.0.is_empty() {
             let role = self.cell.identity()?.current;
-            let may_call = |id| catalog.allows(&Need { role, on: RightsTarget::Function(id), any_of: Rights::EXECUTE });
+            let may_call = |id| {
+                catalog.allows(&Need { role, on: RightsTarget::Function(id), any_of: Rights::EXECUTE })
+                    && catalog.functions.get(id).is_some_and(|function| self.check_still_defined(function).is_ok())
+            };
             inlined_calls::write_out(&mut statement, &Resolver { catalog: &catalog, search_path: &self.search_path() }, &may_call);
         }
         Ok(statement)

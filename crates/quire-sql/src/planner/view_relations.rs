@@ -10,14 +10,14 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_functions::functions::sql_error;
-use quire_types::{Catalog, Need, PolicyCommand, Rights, RightsTarget, RoleId, TableId, ViewRead};
+use quire_types::{PolicyCommand, RoleId, TableId, ViewRead};
 
-use crate::SqlError;
 use crate::names::planner_schema::Within;
 use crate::names::updatable_views::role_within;
 use crate::names::view_references::as_read;
 use crate::planner::inherited_rows::Beside;
 use crate::planner::row_security::column_of;
+use crate::table::permits::Purpose;
 use crate::transaction::scope::ScopeCell;
 
 /// A policy's own table there, with all of its rows.
@@ -55,17 +55,6 @@ impl Reads {
         Some(Reads { reads: expr.reads.clone(), role, within, is_policy: true, cell: cell.clone() })
     }
 
-    /// What a policy reads, the role must be allowed to; a view's statement has asked for that.
-    fn check_right(&self, id: TableId, catalog: &Catalog) -> Result<()> {
-        let allows = |on: RightsTarget| catalog.allows(&Need { role: self.role, on, any_of: Rights::SELECT });
-        let of_column = |on: &&RightsTarget| matches!(on, RightsTarget::Column(of, _) if *of == id);
-        let on = RightsTarget::Relation(id);
-        if !self.is_policy || allows(on) || catalog.access.grants.keys().filter(of_column).any(|on| allows(*on)) {
-            return Ok(());
-        }
-        Err(sql_error(SqlError::new("42501", catalog.denial(&Need { role: self.role, on, any_of: Rights::SELECT }))))
-    }
-
     fn read(&self, position: &str) -> Option<&ViewRead> {
         if self.is_policy && position == OWN_TABLE {
             return self.reads.first();
@@ -85,9 +74,6 @@ impl Reads {
         async move {
             let Some(read) = self.read(position) else { return Ok(None) };
             let catalog = self.cell.get().catalog;
-            if position != OWN_TABLE {
-                self.check_right(read.id, &catalog)?;
-            }
             let Some(table) = catalog.tables.get(&read.id) else {
                 let Some(view) = catalog.views.get(&read.id) else { return Ok(None) };
                 let whole = self.cell.plan_view(view, &self.within).await?;
@@ -100,7 +86,7 @@ impl Reads {
             if !table.stands_alone() {
                 self.cell.refuse_policies(table)?;
                 let known = read.columns.iter().filter_map(|(id, then)| Some((table.column(*id)?.name.clone(), then.clone())));
-                let rows = self.cell.shown_rows(table, false, &known.collect::<Vec<_>>(), Beside::default()).await?;
+                let rows = self.cell.shown_rows(table, false, &known.collect::<Vec<_>>(), Beside::default(), Purpose::Find).await?;
                 return Ok(Some(Arc::new(ViewTable::new(rows, None)) as Arc<dyn TableProvider>));
             }
             let restriction = match position {
@@ -108,10 +94,10 @@ impl Reads {
                 _ => self.cell.restriction(read.id, self.role, &self.within).map_err(sql_error)?,
             };
             let Some(restricted) = restriction else {
-                return Ok(self.cell.table_as(as_read(table, read)).await?.map(|table| Arc::new(table) as _));
+                return Ok(Some(Arc::new(self.cell.table_as(as_read(table, read)).await?) as _));
             };
             // Policies may be about columns that the text does not know.
-            let Some(rows) = self.cell.new_table(read.id).await? else { return Ok(None) };
+            let Some(rows) = self.cell.new_table(read.id, Purpose::Find).await? else { return Ok(None) };
             let rows = self.cell.rows_left(rows, &restricted, &[PolicyCommand::Select]).await?;
             let known = read.columns.iter().filter_map(|(id, then)| {
                 let now = table.column(*id)?;

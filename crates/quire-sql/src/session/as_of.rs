@@ -1,18 +1,27 @@
 //! Transactions that read the database as it was: `quire.as_of`.
 //!
 //! Rows and definitions are those of then, rights and policies those of now: who has lost a right does not get it back by looking back. Such a
-//! transaction changes nothing, so none of what it has seen is ever certified.
+//! transaction changes nothing, so none of what it has seen is ever certified. Who may read which point:
+//! [`earlier_rights`](crate::transaction::earlier_rights).
+//!
+//! A transaction that exports its snapshot holds a shared lock on the LSN at the storage leader. By that lock any compute node tells an
+//! exported snapshot from a name that somebody has made up.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use quire_client::{PastPoint, View};
-use quire_types::Isolation;
+use datafusion::sql::sqlparser::ast::{Expr, Statement};
+use parking_lot::Mutex;
+use quire_client::{AdvisoryLock, ClientError, PastPoint, View};
+use quire_types::{Isolation, Lsn};
+use quire_walk::visit_expressions;
 
 use crate::SqlError;
-use crate::base::as_of::imported;
+use crate::base::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
 use crate::base::errors::client_error;
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
+use crate::transaction::earlier_rights::reads_history;
 use crate::transaction::state::Transaction;
 
 /// The setting.
@@ -30,6 +39,7 @@ impl Session {
     async fn past_snapshot(&self, point: PastPoint) -> Result<Arc<View>, SqlError> {
         let client = &self.statement.engine.client;
         let now = client.snapshot().await.map_err(client_error)?;
+        self.statement.cell.check_point(point, &now.catalog.access)?;
         let past = client.past(point).await.map_err(client_error)?;
         self.listed.reads_as_of(past.lsn);
         let catalog = Arc::new(past.catalog.with_rights_of(&now.catalog));
@@ -51,10 +61,41 @@ impl Session {
                 Err(SqlError::new("25001", "SET TRANSACTION SNAPSHOT must be called before any query"))
             }
             Block::Open(transaction) if transaction.isolation != Isolation::ReadCommitted => {
-                self.assign(AS_OF, Some(&imported(name)?), true)
+                self.assign(AS_OF, Some(&setting(imported(name)?)), true)
             }
             _ => Err(SqlError::new("0A000", "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")),
         }
+    }
+
+    /// 22023 unless an open transaction has exported the snapshot, or the session may read any earlier point.
+    pub(crate) async fn check_import(&self, name: &str) -> Result<(), SqlError> {
+        let may_import = matches!(&self.block, Block::Open(block) if !block.queried && block.isolation != Isolation::ReadCommitted);
+        if !may_import {
+            // `import_snapshot` says why.
+            return Ok(());
+        }
+        let (lsn, roles) = (imported(name)?, self.current_roles().await?);
+        let role = self.statement.cell.session_role(&roles.access)?;
+        if roles.access.is_superuser(role) {
+            return Ok(());
+        }
+        let locks = self.statement.engine.client.listed_locks().await.map_err(client_error)?;
+        if locks.iter().any(|listed| listed.lock == snapshot_lock(lsn)) {
+            *self.statement.cell.imported.lock() = Some(PastPoint::Lsn(lsn));
+        } else if !reads_history(&roles.access, role) {
+            return Err(invalid_snapshot(name).with_detail("No open transaction has exported this snapshot."));
+        }
+        Ok(())
+    }
+
+    /// Lets other sessions import the statement's snapshot until the transaction ends.
+    pub(crate) async fn export_snapshot(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let mut locks = self.statement.engine.client.session_locks(self.listed.pid).await.map_err(client_error)?;
+        // The lock is shared, and nobody can ask for it otherwise: it is granted at once.
+        let taken = locks.take(snapshot_lock(transaction.view().lsn)).await;
+        taken.map_err(|lost| client_error(ClientError::Unavailable { reason: lost.to_string() }))?;
+        transaction.exported.push(Arc::new(Mutex::new(locks)));
+        Ok(())
     }
 
     /// The block under way reads at the point that the setting has now.
@@ -64,6 +105,19 @@ impl Session {
             transaction.read_as_of(set.as_of);
         }
     }
+}
+
+/// Whether a query calls `pg_export_snapshot`.
+pub(crate) fn exports_snapshot(statement: &Statement) -> bool {
+    let is_export = |expr: &Expr| {
+        let Expr::Function(call) = expr else { return false };
+        call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| name.value.eq_ignore_ascii_case("pg_export_snapshot"))
+    };
+    visit_expressions(statement, |expr| if is_export(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+}
+
+fn snapshot_lock(lsn: Lsn) -> AdvisoryLock {
+    AdvisoryLock { key: lsn.0 as i64, is_pair: false, is_shared: true, database: SNAPSHOT_LOCKS }
 }
 
 impl Transaction {

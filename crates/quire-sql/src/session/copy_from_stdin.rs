@@ -10,16 +10,21 @@ use crate::dml::copy_in::CopyIn;
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
 
+impl Session {
+    /// Fails the transaction, and gives the error as the client may see it.
+    fn failed_copy(&mut self, error: SqlError) -> SqlError {
+        self.fail();
+        self.statement.with_readable_values(error, &self.statement.cell.catalog())
+    }
+}
+
 impl CopyIn {
     /// Takes a CopyData payload. Waits when encoding and uploading cannot keep up (back-pressure).
     /// After an error the rest of the client's data is to be discarded and the error sent.
     pub fn push<'a>(&'a mut self, session: &'a mut Session, data: Bytes) -> BoxFuture<'a, Result<(), SqlError>> {
         async move {
             let result = self.take(&session.statement, &data).await;
-            if result.is_err() {
-                session.fail();
-            }
-            result
+            result.map_err(|error| session.failed_copy(error))
         }
         .boxed()
     }
@@ -30,10 +35,7 @@ impl CopyIn {
             // Who stops it while it commits is told that the outcome is not known.
             let lifetime = Lifetime::new(session.cancel_handle().renew(), None);
             let result = lifetime.run(Box::pin(self.end(session))).await;
-            if result.is_err() {
-                session.fail();
-            }
-            result
+            result.map_err(|error| session.failed_copy(error))
         }
         .boxed()
     }

@@ -13,8 +13,8 @@ use crate::ddl::policies::changes_policies;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;
 use crate::names::now_literals::is_kept;
-use crate::names::required_rights::selected;
 use crate::planner::query;
+use crate::session::as_of::exports_snapshot;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, Prepared};
 use crate::session::transaction_block::{Block, is_transaction_control, leaves_failure};
@@ -26,6 +26,7 @@ use crate::syntax::pg_statement::PgStatement;
 use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
 use crate::syntax::{bound_parameters, session_calls};
+use crate::table::permits::Checked;
 use crate::transaction::row_locks::{Lock, locking};
 use crate::transaction::state::Transaction;
 
@@ -50,7 +51,10 @@ impl Session {
             Statement::Rollback { savepoint: Some(name), .. } => self.rollback_to(&name),
             Statement::Savepoint { name } => self.savepoint(&name).await,
             Statement::ReleaseSavepoint { name } => self.release(&name),
-            Statement::Set(set) => self.set(set),
+            Statement::Set(set) => {
+                Box::pin(self.check_set(&set)).await?;
+                self.set(set)
+            }
             Statement::Reset(ResetStatement { reset }) => self.reset(&reset),
             Statement::Discard { object_type } => self.discard(&object_type),
             Statement::Prepare { name, data_types, statement } => Box::pin(self.prepare_named(&name, &data_types, *statement)).await,
@@ -135,6 +139,12 @@ impl Session {
 
     pub(super) async fn step(&mut self, job: Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.is_in_block = !matches!(self.block, Block::None);
+        self.statement.cell.permits.replace(Checked::default());
+        let done = self.run_step(job, transaction).await;
+        done.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))
+    }
+
+    async fn run_step(&mut self, job: Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
         // Each way is boxed by itself: a statement that is ready would be slowed by copies of room for the others.
         match job {
             Job::Statement(statement) => Box::pin(self.run_notifying(statement, transaction)).await,
@@ -184,9 +194,7 @@ impl Session {
 
     pub(super) async fn run_statement(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let mut statement = self.statement.resolve(statement)?;
-        let wants = if self.statement.is_first_role()? { vec![] } else { self.statement.wants(&statement)? };
-        self.statement.allow(&wants, transaction).await?;
-        self.statement.selected = selected(&wants);
+        self.statement.authorize(&statement, transaction).await?;
         if is_kept(&statement) {
             self.statement.settle(&mut statement, &self.statement.statement_home())?;
         }
@@ -261,6 +269,9 @@ impl Session {
         session_calls::awaited(&mut statement);
         if let Some(response) = self.statement.select_row(&statement).await? {
             return Ok(response);
+        }
+        if self.statement.is_in_block && exports_snapshot(&statement) {
+            Box::pin(self.export_snapshot(transaction)).await?;
         }
         // A statement that locks is not worth the keeping: the locks have numbers.
         let (query, physical) = match locks.is_empty() {

@@ -100,6 +100,7 @@ impl Session {
             Statement::Execute { name: Some(name), parameters, .. } => {
                 let statement = self.executed(&name, parameters)?;
                 let statement = self.statement.resolve(statement)?;
+                self.statement.authorize(&statement, transaction).await?;
                 Box::pin(self.explained(statement, asked, transaction)).await
             }
             Statement::Declare { stmts } => match stmts.into_iter().next().and_then(|declared| declared.for_query) {

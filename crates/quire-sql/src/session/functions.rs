@@ -146,6 +146,7 @@ impl Session {
             async move {
                 let (call, columns) = session.planned_in_block(&call).await?;
                 session.check_execute(&call.function)?;
+                session.statement.check_still_defined(&call.function)?;
                 let given = session.run_plpgsql(&call.function, &call.arguments, &call.gives).await?;
                 session.statement.called(columns, &given)
             }
@@ -181,7 +182,8 @@ impl Session {
     fn assume(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
         let (settings, acting) = (self.statement.settings.clone(), *self.statement.cell.acting.lock());
         let before = Before { acting, settings: (!function.settings.is_empty()).then(|| settings.lock().clone()) };
-        let set = function.settings.iter().try_for_each(|(name, value)| settings.lock().set(name, value));
+        let defined = self.statement.check_still_defined(function);
+        let set = defined.and_then(|()| function.settings.iter().try_for_each(|(name, value)| settings.lock().set(name, value)));
         if function.security_definer {
             let owner = self.statement.cell.catalog().owner_of(RightsTarget::Function(function.id));
             *self.statement.cell.acting.lock() = Some(owner);

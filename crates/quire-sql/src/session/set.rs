@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 use quire_functions::encodings::Encoding;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
+use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::keepalive::Keepalive;
@@ -23,8 +24,8 @@ use crate::session::show;
 use crate::session::transaction_block::Block;
 use crate::syntax::access::Identity;
 use crate::syntax::identifiers::fold;
-use crate::transaction::identity;
 use crate::transaction::open_sessions::State;
+use crate::transaction::restricted_settings::is_restricted;
 use crate::transaction::temporary_tables::TempObjects;
 use crate::values::Home;
 
@@ -119,6 +120,28 @@ impl Session {
         Some((limit?, SqlError::new(code, format!("terminating connection due to {what} timeout"))))
     }
 
+    /// A catalog with the roles of now, and those that the transaction has made.
+    pub(super) async fn current_roles(&self) -> Result<Arc<Catalog>, SqlError> {
+        match &self.block {
+            Block::Open(transaction) if transaction.has_changes() => Ok(transaction.catalog().clone()),
+            _ => Ok(self.snapshot().await?.catalog.clone()),
+        }
+    }
+
+    /// Refuses a SET that the session's role has no right to.
+    pub(crate) async fn check_set(&self, set: &Set) -> Result<(), SqlError> {
+        match set {
+            Set::SingleAssignment { variable, values, .. } if is_restricted(&name_of(variable)) => {
+                let name = name_of(variable);
+                let Some(value) = show::setting_value(&name, values)? else { return Ok(()) };
+                let roles = self.current_roles().await?;
+                self.statement.cell.check_setting(&name, &value, &roles.access)
+            }
+            Set::SetTransaction { snapshot: Some(name), .. } => self.check_import(&name.clone().into_string().unwrap_or_default()).await,
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn set(&mut self, set: Set) -> Result<Response, SqlError> {
         match set {
             Set::SingleAssignment { scope, variable, values, .. } => {
@@ -168,17 +191,8 @@ impl Session {
     pub(crate) async fn become_role(&mut self, what: Identity, local: bool, role: Option<&Ident>) -> Result<(), SqlError> {
         let name = role.map(fold);
         if let Some(name) = &name {
-            // Tried before it counts: by the roles of now, and those that the transaction has made.
-            let mut catalog = self.snapshot().await?.catalog.clone();
-            if let Block::Open(transaction) = &self.block {
-                catalog = transaction.catalog().clone();
-            }
-            let mut tried = self.statement.settings.lock().clone();
-            if what == Identity::SessionAuthorization {
-                tried.reset(Some("role"))?;
-            }
-            tried.set(what.parameter(), name)?;
-            identity::Identity::of(&catalog.access, self.statement.cell.login(), tried.in_force())?;
+            let roles = self.current_roles().await?;
+            self.statement.cell.check_setting(what.parameter(), name, &roles.access)?;
         }
         if what == Identity::SessionAuthorization {
             // Another user begins as himself.

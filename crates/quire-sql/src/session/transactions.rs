@@ -182,7 +182,8 @@ impl Session {
 
     pub(crate) async fn commit(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
         if transaction.deferred.is_waiting() {
-            Box::pin(self.statement.check_deferred(None, &mut transaction)).await?;
+            let checked = Box::pin(self.statement.check_deferred(None, &mut transaction)).await;
+            checked.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))?;
         }
         let said = std::mem::take(&mut transaction.said);
         let listens = if said.is_empty() { None } else { Some(Box::pin(self.begin_listening(said)).await?) };

@@ -14,6 +14,7 @@ mod page_looks;
 pub(crate) mod page_reader;
 pub(crate) mod partition_pruning;
 pub(crate) mod partitions;
+pub(crate) mod permits;
 pub(crate) mod provider;
 pub(crate) mod read_set;
 pub(crate) mod read_set_keys;

@@ -28,6 +28,7 @@ use crate::table::kept_parts::KeptParts;
 use crate::table::key_form::KeyForms;
 use crate::table::page_looks::PageLooks;
 use crate::table::partitions::KnownPartitions;
+use crate::table::permits::Permit;
 use crate::table::statistics::ManifestStatistics;
 use crate::table::strip_reader::StripReads;
 use crate::table::term_lookup::TermLookup;
@@ -155,7 +156,8 @@ impl PageColumns {
     }
 
     /// A table's rows at a snapshot. What its segments are like is asked for when that is not known yet.
-    pub(crate) async fn rows(&self, view: &View, table: &TableDef) -> Result<Arc<TableView>, ScanError> {
+    pub(crate) async fn rows(&self, view: &View, permit: Permit<'_>) -> Result<Arc<TableView>, ScanError> {
+        let table = permit.table();
         let name = || table.name.clone();
         let rows = self.client.table(view, table.id).await;
         let rows = rows.map_err(|error| ScanError::Manifest { table: name(), reason: error.to_string() })?;

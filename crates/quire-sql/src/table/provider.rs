@@ -14,11 +14,12 @@ use datafusion::physical_expr::utils::split_conjunction;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_functions::functions::with_in_lists;
+use quire_functions::functions::{sql_error, with_in_lists};
 use quire_optimizer::{Estimate, OptimizerOptions, TableStatistics};
 use quire_scan::{OwnRows, ScanSpec, row_id_field};
 use quire_types::{ColumnId, Lsn, RowId, TableDef, TableView};
 
+use crate::SqlError;
 use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
 use crate::table::read_set::ReadsOf;
@@ -38,6 +39,8 @@ pub(crate) struct QuireTable {
     statistics: OnceLock<Arc<Statistics>>,
     /// Where it stands among the partitions of those above it, for whom it is read.
     placed: Vec<Placed>,
+    /// The statement has no permit: the table has no rows here, and a scan fails with this error.
+    refusal: Option<Box<SqlError>>,
 }
 
 impl QuireTable {
@@ -79,7 +82,14 @@ impl QuireTable {
             reads: None,
             statistics: OnceLock::new(),
             placed: vec![],
+            refusal: None,
         }
+    }
+
+    /// A table that the statement has no permit for. Its columns can be described, as CREATE VIEW does.
+    pub(crate) fn refused(def: Arc<TableDef>, source: Arc<PageColumns>, refusal: SqlError) -> QuireTable {
+        let table = QuireTable::new(def, Arc::default(), Lsn::default(), OwnRows::default(), source);
+        QuireTable { refusal: Some(Box::new(refusal)), ..table }
     }
 }
 
@@ -103,11 +113,14 @@ impl QuireTable {
     pub(crate) fn estimated(&self) -> QuireTable {
         let statistics = OnceLock::from(Arc::new(self.statistics().as_ref().clone().to_inexact()));
         let table = QuireTable::new(self.def.clone(), self.view.clone(), self.lsn, self.own.clone(), self.source.clone());
-        QuireTable { statistics, ..table }
+        QuireTable { statistics, refusal: self.refusal.clone(), ..table }
     }
 
-    /// The rows of its delta, each batch with the id of its first row.
+    /// The rows of its delta, each batch with the id of its first row. Every scan begins here, also that of a cached plan.
     pub(crate) async fn delta(&self) -> Result<Vec<(RowId, RecordBatch)>> {
+        if let Some(refusal) = &self.refusal {
+            return Err(sql_error(refusal.as_ref().clone()));
+        }
         if self.own.truncated {
             return Ok(vec![]);
         }

@@ -62,6 +62,12 @@ impl ScopeCell {
         Identity::of(&self.catalog().access, self.login(), &set)
     }
 
+    /// The role that SET ROLE has left, also within a SECURITY DEFINER function.
+    pub(crate) fn session_role(&self, access: &Access) -> Result<RoleId, SqlError> {
+        let set = self.settings().lock().in_force().clone();
+        Ok(Identity::of(access, self.login(), &set)?.current)
+    }
+
     /// 42501 unless the session has one of these rights.
     pub(crate) fn check_right(&self, on: RightsTarget, any_of: Rights) -> Result<(), SqlError> {
         let role = self.identity()?.current;

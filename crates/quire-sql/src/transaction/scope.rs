@@ -9,7 +9,7 @@ use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::execution::{FunctionRegistry, SessionState};
 use parking_lot::{Mutex, RwLock};
-use quire_client::View;
+use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
 use quire_scan::OwnRows;
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId, UserFunctions};
@@ -19,6 +19,7 @@ use crate::base::options::SessionOptions;
 use crate::base::settings::SharedSettings;
 use crate::names::user_function::{Calls, UserFunction};
 use crate::table::page_reader::{PageColumns, widen};
+use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
 use crate::transaction::ephemeral_relations::EphemeralRelations;
@@ -44,6 +45,8 @@ pub(crate) struct Scope {
     pub(crate) began: i64,
     /// Where to say what is read, when that is certified.
     pub(crate) reads: Option<Arc<Reads>>,
+    /// The earlier point that `view` shows, if it is not of now.
+    pub(crate) as_of: Option<PastPoint>,
 }
 
 impl Scope {
@@ -88,6 +91,10 @@ pub(crate) struct ScopeCell {
     own_sequences: Arc<Mutex<OwnSequences>>,
     /// Whose rights count, where it is not the session's role: within functions with their owners' rights.
     pub(crate) acting: Mutex<Option<RoleId>>,
+    /// The tables that the statement under way may open.
+    pub(crate) permits: Permits,
+    /// The last snapshot that the session has imported from an open transaction.
+    pub(crate) imported: Arc<Mutex<Option<PastPoint>>>,
     /// How many triggers are under way, one within the other.
     pub(crate) trigger_depth: Arc<AtomicI32>,
     /// Who runs the functions that expressions call.
@@ -101,7 +108,7 @@ impl ScopeCell {
         let view = Arc::new(View::default());
         let moments = Moments::default();
         let began = moments.transaction();
-        let scope = Scope { catalog: view.catalog.clone(), view, own: Arc::default(), txn_id: TxnId(0), began, reads: None };
+        let scope = Scope { catalog: view.catalog.clone(), view, own: Arc::default(), txn_id: TxnId(0), began, reads: None, as_of: None };
         ScopeCell {
             moments,
             types: InTypes::default(),
@@ -122,6 +129,8 @@ impl ScopeCell {
             sequences: None,
             own_sequences: Arc::default(),
             acting: Mutex::default(),
+            permits: Permits::default(),
+            imported: Arc::default(),
             trigger_depth: Arc::default(),
             calls: Arc::default(),
             functions: Mutex::default(),
@@ -231,6 +240,7 @@ impl ScopeCell {
             own_sequences: caller.own_sequences.clone(),
             inbox: caller.inbox.clone(),
             listed: Listed { cursors: caller.listed.cursors.clone(), ..Listed::default() },
+            imported: caller.imported.clone(),
             trigger_depth: caller.trigger_depth.clone(),
             ..self
         }
@@ -243,6 +253,11 @@ impl ScopeCell {
     /// Definitions, the transaction's own included.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.scope.read().catalog.clone()
+    }
+
+    /// The earlier point that the statement reads, if any.
+    pub(crate) fn point(&self) -> Option<PastPoint> {
+        self.scope.read().as_of
     }
 
     /// What is defined now, where the scope may not tell.
@@ -264,25 +279,34 @@ impl ScopeCell {
         self.state.read().upgrade()
     }
 
-    pub(crate) async fn new_table(&self, id: TableId) -> Result<Option<QuireTable>> {
+    /// A table for the planner. Without a permit for the purpose it has no rows, and a scan of it fails with 42501.
+    pub(crate) async fn new_table(&self, id: TableId, purpose: Purpose) -> Result<Option<QuireTable>> {
         let scope = self.get();
         let Some(def) = scope.catalog.tables.get(&id).cloned() else { return Ok(None) };
-        let rows = self.source.rows(&scope.view, &def).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
+        let permit = match self.permits.table(&def, purpose, &scope.catalog) {
+            Ok(permit) => permit,
+            Err(refusal) => return Ok(Some(QuireTable::refused(def, self.source.clone(), refusal))),
+        };
+        let rows = self.source.rows(&scope.view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let own = scope.own.get(&id).cloned().unwrap_or_default();
         let reads = scope.reads_of(id);
         Ok(Some(QuireTable::new(def, rows, scope.view.lsn, own, self.source.clone()).certified(reads)))
     }
 
-    /// A table's rows under another definition of it.
-    pub(crate) async fn table_as(&self, def: TableDef) -> Result<Option<QuireTable>> {
+    /// A table's rows under the definition that a view or a policy knows.
+    pub(crate) async fn table_as(&self, def: TableDef) -> Result<QuireTable> {
         let scope = self.get();
-        let rows = self.source.rows(&scope.view, &def).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
+        let permit = match self.permits.table(&def, Purpose::Find, &scope.catalog) {
+            Ok(permit) => permit,
+            Err(refusal) => return Ok(QuireTable::refused(Arc::new(def), self.source.clone(), refusal)),
+        };
+        let rows = self.source.rows(&scope.view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let mut own = scope.own.get(&def.id).cloned().unwrap_or_default();
         for batch in &mut own.batches {
             *batch = widen(&def, batch.clone()).map_err(|e| DataFusionError::External(Box::new(e)))?;
         }
         let reads = scope.reads_of(def.id);
-        Ok(Some(QuireTable::new(Arc::new(def), rows, scope.view.lsn, own, self.source.clone()).certified(reads)))
+        Ok(QuireTable::new(Arc::new(def), rows, scope.view.lsn, own, self.source.clone()).certified(reads))
     }
 }
 

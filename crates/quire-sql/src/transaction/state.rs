@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::OnCommit;
-use quire_client::{PastPoint, View};
+use parking_lot::Mutex;
+use quire_client::{PastPoint, SessionLocks, View};
 use quire_scan::OwnRows;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, Commit, ConstraintKind, FIRST_ROLE, Isolation, KeyAssert, Lsn, Need, Notification,
-    Outcome, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TableRead, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, Commit, ConstraintKind, FIRST_ROLE, Grant, Isolation, KeyAssert, Lsn, Need,
+    Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TableRead, TxnId,
 };
 
 use crate::SqlError;
@@ -17,6 +18,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{outcome_error, scan_error};
 use crate::base::transaction_modes::Modes;
 use crate::table::page_reader::{PageColumns, widen};
+use crate::table::permits::Permit;
 use crate::table::read_set::Reads;
 use crate::table::stored_keys::KeyRows;
 use crate::transaction::default_privileges::first_rights;
@@ -76,12 +78,14 @@ pub(crate) struct Transaction {
     pub(crate) notifications: Vec<Notification>,
     /// What it says of channels to listen to.
     pub(crate) said: Vec<Said>,
+    /// The locks that stand for the snapshots which it has exported. They end with the transaction.
+    pub(crate) exported: Vec<Arc<Mutex<SessionLocks>>>,
 }
 
 impl Transaction {
     /// A table's rows as they are now, the transaction's own included, for a look at their keys.
     pub(crate) async fn key_rows(&self, table: &Arc<TableDef>, source: &PageColumns) -> Result<KeyRows, SqlError> {
-        let committed = source.rows(self.view(), table).await.map_err(scan_error)?;
+        let committed = source.rows(self.view(), Permit::for_constraint(table)).await.map_err(scan_error)?;
         let own = self.scope().own.get(&table.id).cloned().unwrap_or_default();
         Ok(KeyRows { table: table.clone(), committed, own, lsn: self.view().lsn })
     }
@@ -124,6 +128,7 @@ impl Transaction {
             needs: vec![],
             notifications: vec![],
             said: vec![],
+            exported: vec![],
         }
     }
 
@@ -158,6 +163,7 @@ impl Transaction {
         transaction.writes = scope.own.iter().map(write).collect();
         transaction.catalog = scope.catalog.clone();
         transaction.queried = true;
+        transaction.as_of = scope.as_of;
         transaction
     }
 
@@ -220,10 +226,13 @@ impl Transaction {
         Some(known)
     }
 
-    /// A temporary table with its rows.
+    /// A temporary table with its rows, which every role may read.
     pub(crate) fn put_temporary(&mut self, def: TableDef, rows: PendingWrite) {
         self.writes.insert(def.id, rows);
-        Arc::make_mut(&mut self.catalog).tables.insert(def.id, Arc::new(def));
+        let catalog = Arc::make_mut(&mut self.catalog);
+        let to_all = Grant { to: PUBLIC, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE };
+        catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([to_all]));
+        catalog.tables.insert(def.id, Arc::new(def));
     }
 
     /// Takes such tables away, for others that were put aside.
@@ -231,6 +240,7 @@ impl Transaction {
         self.writes.retain(|id, _| !tables.contains(id));
         let catalog = Arc::make_mut(&mut self.catalog);
         catalog.tables.retain(|id, _| !tables.contains(id));
+        catalog.access.grants.retain(|on, _| !matches!(on, RightsTarget::Relation(id) if tables.contains(id)));
         catalog.tables.extend(back.into_iter().map(|table| (table.id, table)));
         if and_schema && !catalog.tables.values().any(|table| table.schema == TEMP_SCHEMA) {
             catalog.schemas.remove(&TEMP_SCHEMA);
@@ -249,6 +259,8 @@ impl Transaction {
         catalog.tables.retain(|id, _| !temp.tables.contains_key(id));
         catalog.views.retain(|id, _| !temp.views.contains_key(id));
         catalog.sequences.retain(|id, _| !temp.sequences.contains_key(id));
+        catalog.access.owners.retain(|of, _| !temp.owners.contains_key(of));
+        catalog.access.grants.retain(|on, _| !temp.grants.contains_key(on));
         self.writes.retain(|id, _| !temp.tables.contains_key(id));
     }
 
@@ -317,6 +329,7 @@ impl Transaction {
             txn_id: self.id,
             began: self.began,
             reads: self.certified_reads(),
+            as_of: self.as_of,
         }
     }
 
@@ -351,7 +364,9 @@ impl Transaction {
                 self.writes.remove(id);
                 self.on_commit.remove(id);
             }
-            Arc::make_mut(&mut self.catalog).apply(&change);
+            let rights = first_rights(&change, &self.catalog, self.role);
+            let catalog = Arc::make_mut(&mut self.catalog);
+            std::iter::once(&change).chain(&rights).for_each(|change| catalog.apply(change));
             return Ok(());
         }
         if self.read_only || !is_of_all_databases(&change) {
@@ -413,6 +428,13 @@ impl Transaction {
     pub(crate) fn tables_above(&self, (rows_max, bytes_max): (usize, usize)) -> impl Iterator<Item = &Arc<TableDef>> {
         let above = self.writes.iter().filter(move |(_, write)| write.batch_bytes > bytes_max || write.batch_rows() > rows_max);
         above.filter_map(|(id, _)| self.catalog.tables.get(id)).filter(|table| table.schema != TEMP_SCHEMA)
+    }
+
+    /// Removes all rows of a table.
+    pub(crate) fn truncate(&mut self, what: &str, permit: Permit<'_>) -> Result<(), SqlError> {
+        let write = self.write(what, permit.table().id, permit.table().version)?;
+        *write = PendingWrite { version: write.version, truncate: true, ..PendingWrite::default() };
+        Ok(())
     }
 
     /// What a statement would see if the table were defined so.

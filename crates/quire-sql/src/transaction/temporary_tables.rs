@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::OnCommit;
 use quire_types::{
-    Catalog, CatalogChange, CommentTarget, ConstraintKind, FunctionId, SchemaDef, SequenceDef, TableDef, TableId, TriggerDef, ViewDef,
+    Catalog, CatalogChange, CommentTarget, ConstraintKind, FunctionId, Grant, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef,
+    TableId, TriggerDef, ViewDef,
 };
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
+use crate::names::required_rights::schema_of;
 use crate::transaction::pending_write::PendingWrite;
 
 /// A session's temporary tables and views, between transactions.
@@ -27,6 +29,8 @@ pub(crate) struct TempObjects {
     pub(crate) triggers: Vec<Arc<TriggerDef>>,
     pub(crate) rows: BTreeMap<TableId, PendingWrite>,
     pub(crate) comments: BTreeMap<CommentTarget, Arc<str>>,
+    pub(crate) owners: BTreeMap<RightsTarget, RoleId>,
+    pub(crate) grants: BTreeMap<RightsTarget, Arc<[Grant]>>,
     /// ON COMMIT, where it says that not all stays.
     pub(crate) on_commit: BTreeMap<TableId, OnCommit>,
 }
@@ -40,6 +44,8 @@ impl TempObjects {
         catalog.tables.extend(self.tables.iter().map(|(id, table)| (*id, table.clone())));
         catalog.views.extend(self.views.iter().map(|(id, view)| (*id, view.clone())));
         catalog.sequences.extend(self.sequences.iter().map(|(id, sequence)| (*id, sequence.clone())));
+        catalog.access.owners.extend(&self.owners);
+        catalog.access.grants.extend(self.grants.iter().map(|(on, grants)| (*on, grants.clone())));
         // Another session may have dropped a function, knowing nothing of these.
         let has_function =
             |trigger: &&Arc<TriggerDef>| trigger.function.0 < FunctionId::FIRST.0 || catalog.functions.get(trigger.function).is_some();
@@ -56,7 +62,11 @@ impl TempObjects {
         let views = catalog.views.iter().filter(|(_, view)| view.schema == TEMP_SCHEMA);
         let temporary = |target: &CommentTarget| target.relation().is_some_and(|id| is_temporary_relation(id, catalog));
         let comments = catalog.comments.iter().filter(|(target, _)| temporary(target));
+        let is_of_temporary = |target: &RightsTarget| matches!(target, RightsTarget::Relation(id) | RightsTarget::Column(id, _) if is_temporary_relation(*id, catalog));
+        let (owners, grants) = (catalog.access.owners.iter(), catalog.access.grants.iter());
         TempObjects {
+            owners: owners.filter(|(of, _)| is_of_temporary(of)).map(|(of, owner)| (*of, *owner)).collect(),
+            grants: grants.filter(|(on, _)| is_of_temporary(on)).map(|(on, grants)| (*on, grants.clone())).collect(),
             comments: comments.map(|(target, text)| (target.clone(), text.clone())).collect(),
             schema: Some(schema.clone()),
             triggers: catalog.triggers.values().filter(|trigger| is_temporary_relation(trigger.table, catalog)).cloned().collect(),
@@ -90,6 +100,10 @@ impl TempObjects {
             }
         }
         self.triggers.retain(|trigger| self.tables.contains_key(&trigger.table) || self.views.contains_key(&trigger.table));
+        let has = |id: &TableId| self.tables.contains_key(id) || self.views.contains_key(id) || self.sequences.contains_key(id);
+        let is_left = |target: &RightsTarget| matches!(target, RightsTarget::Relation(id) | RightsTarget::Column(id, _) if has(id));
+        self.owners.retain(|of, _| is_left(of));
+        self.grants.retain(|on, _| is_left(on));
         let nothing = self.tables.is_empty() && self.views.is_empty() && self.sequences.is_empty();
         // Then the session's catalog is everyone's again.
         if nothing { TempObjects::default() } else { self }
@@ -107,8 +121,7 @@ impl TempObjects {
 }
 
 pub(crate) fn is_temporary_relation(id: TableId, catalog: &Catalog) -> bool {
-    let table = catalog.tables.get(&id).map(|table| table.schema);
-    table.or_else(|| catalog.views.get(&id).map(|view| view.schema)) == Some(TEMP_SCHEMA)
+    schema_of(id, catalog) == Some(TEMP_SCHEMA)
 }
 
 /// Whether a change is of a temporary object of this catalog.
@@ -123,6 +136,7 @@ pub(crate) fn is_temporary(change: &CatalogChange, catalog: &Catalog) -> bool {
             catalog.sequences.get(id).is_some_and(|sequence| sequence.schema == TEMP_SCHEMA)
         }
         CatalogChange::SetComment { target, .. } => target.relation().is_some_and(|id| is_temporary_relation(id, catalog)),
+        CatalogChange::Access(change) => change.relation().is_some_and(|id| is_temporary_relation(id, catalog)),
         CatalogChange::Trigger(change) => change.was.iter().chain(&change.now).any(|trigger| is_temporary_relation(trigger.table, catalog)),
         _ => false,
     }

@@ -1,0 +1,43 @@
+//! What the log shows of a statement and of its error: nothing that may be a password.
+
+use quire_sql::SqlError;
+
+const NOT_LOGGED: &str = "(not logged: it may hold a password)";
+
+/// A statement's text and its error's message, as they may be logged.
+pub(crate) fn without_passwords(mut sql: String, error: Option<&SqlError>) -> (String, Option<&str>) {
+    let is_misread = error.is_some_and(|error| matches!(error.code, "42601" | "0A000"));
+    if mentions_password(&sql) || is_misread && defines_role(&sql) {
+        return (NOT_LOGGED.into(), None);
+    }
+    let Some(error) = error else { return (sql, None) };
+    if error.code != "42601" {
+        return (sql, Some(&error.message));
+    }
+    // Any word of a text that does not parse may be mistyped, so any constant in it may be a password.
+    if let Some(at) = first_constant(&sql) {
+        sql.truncate(at);
+        sql.push('…');
+    }
+    let quotes_logged_text = error.message.split('"').skip(1).all(|quoted| sql.contains(quoted));
+    let message = quotes_logged_text.then_some(error.message.as_str());
+    (sql, message)
+}
+
+fn mentions_password(sql: &str) -> bool {
+    let word = b"password";
+    sql.as_bytes().windows(word.len()).any(|part| part.eq_ignore_ascii_case(word))
+}
+
+/// Whether the text has CREATE or ALTER before ROLE, USER or GROUP.
+fn defines_role(sql: &str) -> bool {
+    let words = || sql.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    let is_among = |word: &str, among: &[&str]| among.iter().any(|one| word.eq_ignore_ascii_case(one));
+    words().zip(words().skip(1)).any(|(verb, noun)| is_among(verb, &["create", "alter"]) && is_among(noun, &["role", "user", "group"]))
+}
+
+/// Where the first quote or dollar quote is. `$1` is a parameter.
+fn first_constant(sql: &str) -> Option<usize> {
+    let is_parameter = |at: usize| sql[at..].starts_with('$') && sql[at + 1..].starts_with(|c: char| c.is_ascii_digit());
+    sql.match_indices(['\'', '$']).map(|(at, _)| at).find(|at| !is_parameter(*at))
+}

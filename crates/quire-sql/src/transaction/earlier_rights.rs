@@ -1,0 +1,72 @@
+//! Who may read an earlier point, and which of its definitions.
+//!
+//! Rights are those of now, and they were given on the definitions of now. So only a superuser may use a table, column, view or
+//! function that has been dropped or redefined since.
+
+use quire_client::PastPoint;
+use quire_types::{Access, Catalog, ColumnId, FunctionDef, Need, PUBLIC, Rights, RightsTarget, RoleId, TableId};
+
+use crate::SqlError;
+use crate::transaction::scope::ScopeCell;
+
+/// The role whose members may set `quire.as_of`. It is an ordinary role, which an administrator creates.
+const HISTORY_ROLE: &str = "quire_read_history";
+
+/// Whether a role may read any earlier point.
+pub(crate) fn reads_history(access: &Access, role: RoleId) -> bool {
+    access.is_superuser(role) || access.role_named(HISTORY_ROLE).is_some_and(|history| access.has_rights_of(role, history.id))
+}
+
+/// 42501 for a role that may not.
+pub(crate) fn history_denied() -> SqlError {
+    SqlError::new("42501", "permission denied to read an earlier point")
+        .with_detail(format!("Only superusers and members of the role \"{HISTORY_ROLE}\" may use \"quire.as_of\"."))
+}
+
+impl ScopeCell {
+    /// 42501 unless the session may read at the point, by the roles of now.
+    pub(crate) fn check_point(&self, point: PastPoint, access: &Access) -> Result<(), SqlError> {
+        let is_allowed = self.is_imported(point) || reads_history(access, self.session_role(access)?);
+        if is_allowed { Ok(()) } else { Err(history_denied()) }
+    }
+
+    /// Whether the point is a snapshot that the session has imported from an open transaction.
+    pub(crate) fn is_imported(&self, point: PastPoint) -> bool {
+        *self.imported.lock() == Some(point)
+    }
+
+    /// The earlier point that the statement reads, unless the session's role is a superuser. The owner of a SECURITY DEFINER function
+    /// does not count here: the session has chosen the point.
+    pub(crate) fn restricted_point(&self) -> Result<Option<PastPoint>, SqlError> {
+        let Some(point) = self.point() else { return Ok(None) };
+        let catalog = self.catalog();
+        Ok((!catalog.access.is_superuser(self.session_role(&catalog.access)?)).then_some(point))
+    }
+}
+
+/// 42501 unless a relation, and these columns of it, are defined now as they were then.
+pub(crate) fn check_relation(id: TableId, columns: &[ColumnId], then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
+    let is_same = if let Some(table) = then.tables.get(&id) {
+        let ty = |catalog: &Catalog, column: ColumnId| Some(catalog.tables.get(&id)?.column(column)?.ty);
+        then.descendants(table).iter().all(|part| now.tables.contains_key(&part.id))
+            && columns.iter().all(|column| ty(then, *column) == ty(now, *column))
+    } else if let Some(view) = then.views.get(&id) {
+        now.views.get(&id).is_some_and(|now| now.sql == view.sql && now.reads.iter().map(|r| r.id).eq(view.reads.iter().map(|r| r.id)))
+    } else {
+        now.sequences.contains_key(&id)
+    };
+    if is_same { Ok(()) } else { Err(redefined(RightsTarget::Relation(id), then)) }
+}
+
+/// 42501 unless a function is defined now as it was then.
+pub(crate) fn check_function(function: &FunctionDef, then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
+    let on = RightsTarget::Function(function.id);
+    // Built-in trigger functions are in no catalog.
+    let is_same = !then.has_target(on) || now.functions.get(function.id).is_some_and(|now| **now == *function);
+    if is_same { Ok(()) } else { Err(redefined(on, then)) }
+}
+
+fn redefined(on: RightsTarget, then: &Catalog) -> SqlError {
+    SqlError::new("42501", then.denial(&Need { role: PUBLIC, on, any_of: Rights::SELECT }))
+        .with_detail("Only superusers may use what has been dropped or redefined since the point that the transaction reads.")
+}

@@ -1,0 +1,47 @@
+//! Run-time parameters that not every role may set. SET and `set_config` refuse them at once.
+//!
+//! Each is checked again where it takes effect, because a value also comes from the startup message and from ALTER ROLE, and a right may
+//! be revoked.
+
+use quire_types::Access;
+
+use crate::SqlError;
+use crate::base::parameters::parameter;
+use crate::transaction::earlier_rights::{history_denied, reads_history};
+use crate::transaction::identity::Identity;
+use crate::transaction::scope::ScopeCell;
+
+const ROLE: &str = "role";
+const SESSION_AUTHORIZATION: &str = "session_authorization";
+const REPLICATION_ROLE: &str = "session_replication_role";
+const AS_OF: &str = "quire.as_of";
+
+/// Whether [`ScopeCell::check_setting`] may refuse the parameter.
+pub(crate) fn is_restricted(name: &str) -> bool {
+    [ROLE, SESSION_AUTHORIZATION, REPLICATION_ROLE, AS_OF].iter().any(|restricted| name.eq_ignore_ascii_case(restricted))
+}
+
+impl ScopeCell {
+    /// 42501 unless the session may give the parameter this value.
+    pub(crate) fn check_setting(&self, name: &str, value: &str, access: &Access) -> Result<(), SqlError> {
+        match parameter(name).map(|parameter| parameter.name) {
+            Some(name @ (ROLE | SESSION_AUTHORIZATION)) => {
+                let mut tried = self.settings().lock().clone();
+                if name == SESSION_AUTHORIZATION {
+                    tried.reset(Some(ROLE))?;
+                }
+                tried.set(name, value)?;
+                Identity::of(access, self.login(), tried.in_force()).map(drop)
+            }
+            Some(REPLICATION_ROLE) => {
+                let acting = *self.acting.lock();
+                match access.is_superuser(acting.map_or_else(|| self.session_role(access), Ok)?) {
+                    true => Ok(()),
+                    false => Err(SqlError::new("42501", format!("permission denied to set parameter \"{REPLICATION_ROLE}\""))),
+                }
+            }
+            Some(AS_OF) if !value.trim().is_empty() && !reads_history(access, self.session_role(access)?) => Err(history_denied()),
+            _ => Ok(()),
+        }
+    }
+}
