@@ -15,7 +15,7 @@ use object_store::{BackoffConfig, ClientOptions, GetOptions, ObjectMeta, ObjectS
 
 use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
-use crate::timeouts::{Brought, Failure, Way, first_answer};
+use crate::timeouts::{Brought, Failure, Way, first_answer, first_answer_to_put};
 
 /// Ranges this near are one request: 256 KiB cost 2 ms of a 1 Gbit/s link, a request costs 10 to 50.
 pub(crate) const GAP_BYTES_MAX: u64 = 256 << 10;
@@ -96,12 +96,31 @@ impl Remote {
     }
 
     pub(crate) async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
-        let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-        match self.store.put_opts(&self.path(key), bytes.into(), options).await {
+        match self.create(key, &bytes).await? {
             Ok(_) => Ok(PutOutcome::Written),
             Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => Ok(PutOutcome::Existed),
             Err(error @ object_store::Error::NotFound { .. }) => Err(ObjectError::Denied { reason: format!("no such bucket: {error}") }),
             Err(error) => Err(ObjectError::of_store(key, &error)),
+        }
+    }
+
+    /// The store's first answer to a conditional put, which is sent again while it hangs.
+    async fn create(&self, key: &str, bytes: &Bytes) -> Result<Result<(), object_store::Error>, ObjectError> {
+        let put = |way: Way| {
+            let (store, path, bytes) = (self.store(way), self.path(key), bytes.clone());
+            let put = async move {
+                match store.put_opts(&path, bytes.into(), PutOptions { mode: PutMode::Create, ..PutOptions::default() }).await {
+                    // That is an answer: another request need not be waited for.
+                    Err(error @ (object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. })) => Ok(Err(error)),
+                    other => other.map(|_| Ok(())),
+                }
+            };
+            put.boxed()
+        };
+        match first_answer_to_put(bytes.len(), put).await {
+            Ok(answer) => Ok(answer),
+            Err(Failure::Store(error)) => Ok(Err(error)),
+            Err(silence @ Failure::Silence) => Err(silence.of(key)),
         }
     }
 

@@ -14,6 +14,8 @@ use crate::error::ObjectError;
 
 /// Silence for so long is answered by a second request. Of an S3 that works, fewer than one answer in a thousand takes as long.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A put says nothing until all its bytes are there: its silence may last a second longer for each of so many.
+const PUT_BYTES_PER_SECOND: usize = 1 << 20;
 /// After this nothing more is asked.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -77,10 +79,25 @@ impl<'a, T> Attempt<'a, T> {
 /// The first answer to a request that may be made several times. A store that is slow is asked twice at once at most: the first request stays. One that
 /// hung is asked anew until it is back.
 pub(crate) async fn first_answer<'a, T>(ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>) -> Result<T, Failure> {
+    ask_again_after(SILENCE_MAX, ask).await
+}
+
+/// Like [`first_answer`], for a put of so many bytes. One of its requests may find the object that another one has written.
+pub(crate) async fn first_answer_to_put<'a, T>(
+    bytes: usize,
+    ask: impl Fn(Way) -> BoxFuture<'a, Result<T, object_store::Error>>,
+) -> Result<T, Failure> {
+    ask_again_after(SILENCE_MAX + Duration::from_secs((bytes / PUT_BYTES_PER_SECOND) as u64), move |way, _| ask(way)).await
+}
+
+async fn ask_again_after<'a, T>(
+    silence_max: Duration,
+    ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>,
+) -> Result<T, Failure> {
     let deadline = clock::now() + PATIENCE;
     let mut attempts = vec![Attempt::begin(&ask, Way::Usual)];
     loop {
-        let silence = clock::sleep(SILENCE_MAX);
+        let silence = clock::sleep(silence_max);
         tokio::select! {
             biased;
             (answer, which, _) = select_all(attempts.iter_mut().map(|attempt| &mut attempt.answer)) => {
