@@ -45,7 +45,7 @@ fn score(address: &str, segment: u64, row_group: u32) -> u64 {
 #[async_trait]
 impl PageSource for StorageClient {
     async fn page(&self, read: PageRead) -> Result<Bytes, PageError> {
-        let deadline = self.inner.deadlines.page;
+        let deadline = self.inner.deadlines.page + read.extra_time();
         let end = clock::now() + deadline;
         let mut replicas = order(&self.inner.nodes.members(), read.page);
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
@@ -56,7 +56,7 @@ impl PageSource for StorageClient {
             let mut asked_again = Vec::new();
             for replica in replicas {
                 let left = end.saturating_duration_since(clock::now());
-                let miss = match clock::timeout(left, replica.fetch(read, patience)).await {
+                let miss = match clock::timeout(left, replica.fetch(read, patience + read.extra_time())).await {
                     Ok(Ok(bytes)) => return Ok(bytes),
                     Ok(Err(miss)) => miss,
                     Err(_) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quire_kit::{Backoff, clock};
 use quire_proto::v1;
-use quire_types::{SegmentId, TableId, Term, page_checksum};
+use quire_types::{SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
 use tonic::Status;
 
 use crate::client::StorageClient;
@@ -25,6 +25,9 @@ impl StorageClient {
     /// Idempotent: a retry stores the same bytes under the same id, under another term at worst, and the name that counts is
     /// the one in the last answer. An object that no commit names is an orphan, for garbage collection to find.
     pub async fn upload(&self, table: TableId, segment: SegmentId, bytes: Bytes) -> Result<Term, ClientError> {
+        if bytes.len() as u64 > UPLOAD_BYTES_MAX {
+            return Err(ClientError::TooLarge { what: "a file of new rows", bytes: bytes.len() as u64, bytes_max: UPLOAD_BYTES_MAX });
+        }
         let end = clock::now() + self.inner.deadlines.upload;
         let header = v1::UploadHeader { table: table.0, segment: segment.0, length: bytes.len() as u64, checksum: page_checksum(&bytes) };
         let nodes = self.nodes_for(segment.0, 0).into_iter().cycle();

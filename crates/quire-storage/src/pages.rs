@@ -62,9 +62,10 @@ impl PageStore {
 
     /// One page, checksum verified, and where it was found.
     pub(crate) async fn read(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
-        match clock::timeout(READ_TIMEOUT, self.cache.encoded(read)).await {
+        let timeout = READ_TIMEOUT + read.extra_time();
+        match clock::timeout(timeout, self.cache.encoded(read)).await {
             Ok(result) => result,
-            Err(_) => Err(unavailable(&read, format!("not read within {} s", READ_TIMEOUT.as_secs()))),
+            Err(_) => Err(unavailable(&read, format!("not read within {} s", timeout.as_secs()))),
         }
     }
 

@@ -116,6 +116,8 @@ pub const READ_BYTES_MAX: usize = 16 << 20;
 /// The encoder closes a row group early to keep every page below this.
 pub const PAGE_BYTES_MAX: usize = 8 << 20;
 const _: () = assert!(PAGE_BYTES_MAX <= READ_BYTES_MAX, "one page always fits in one reply");
+/// The largest segment that a compute node uploads: one of a million rows is well below it.
+pub const UPLOAD_BYTES_MAX: u64 = 512 << 20;
 /// Rows of a full row group: the unit of pruning and of work sharing.
 pub const ROW_GROUP_ROWS: usize = 131_072;
 /// Row groups of a full segment.

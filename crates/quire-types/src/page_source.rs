@@ -1,5 +1,7 @@
 //! `PageSource`: the trait of whatever serves encoded pages.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -20,6 +22,13 @@ pub struct PageRead {
     pub length: u32,
     /// XXH3-64 of the encoded bytes.
     pub checksum: u64,
+}
+
+impl PageRead {
+    /// What to add to a timeout for a page that large values made larger than others: a second for each 4 MiB above the usual bound.
+    pub fn extra_time(&self) -> Duration {
+        Duration::from_secs(u64::from(self.length).saturating_sub(crate::PAGE_BYTES_MAX as u64) >> 22)
+    }
 }
 
 /// Why a page could not be read.

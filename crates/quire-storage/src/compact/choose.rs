@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use quire_types::{ColumnId, Datum, RowIds, RowSet, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableView};
+use quire_types::{ColumnId, Datum, PAGE_BYTES_MAX, RowIds, RowSet, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableView};
 
 use super::merge::columns_of;
 
@@ -19,6 +19,11 @@ pub(crate) const FULL_BYTES: u64 = 64 << 20;
 /// What one merge reads at most: decoded and sorted it is in memory a few times over.
 const INPUT_BYTES_MAX: u64 = 128 << 20;
 const _: () = assert!(2 * FULL_BYTES <= INPUT_BYTES_MAX, "two small segments always fit into one merge");
+/// The same two bounds for the widest column once it is decoded: large values may take a small part of that in an object.
+const FULL_DECODED_BYTES: u64 = 256 << 20;
+const INPUT_DECODED_BYTES_MAX: u64 = 2 * FULL_DECODED_BYTES;
+/// LZ4 makes nothing smaller than by this factor.
+const COMPRESSION_MAX: u64 = 255;
 /// Of a segment's rows, one in so many deleted is reason to write it anew: a fifth, so that a table takes at most a quarter more than
 /// its live rows, and a rewrite writes at most four rows for each that it drops.
 const DELETED_ONE_IN: u64 = 5;
@@ -51,7 +56,14 @@ pub(crate) type CountedRows = HashMap<SegmentId, Counted>;
 
 /// True when the segment is small: one that is merged with others.
 pub(crate) fn is_small(segment: &SegmentMeta) -> bool {
-    segment.rows < FULL_ROWS && segment.bytes < FULL_BYTES
+    segment.rows < FULL_ROWS && segment.bytes < FULL_BYTES && decoded_bytes(segment) < FULL_DECODED_BYTES
+}
+
+/// About the most that the segment's widest column takes once it is decoded. The encoder gives a row group as many rows as fill a page of
+/// that column, but at least one, whatever its size.
+fn decoded_bytes(segment: &SegmentMeta) -> u64 {
+    let row_groups = segment.row_groups.len() as u64;
+    if row_groups == segment.rows { segment.bytes.saturating_mul(COMPRESSION_MAX) } else { row_groups * PAGE_BYTES_MAX as u64 }
 }
 
 /// True when so many of a segment's rows are deleted that it is written anew or dropped.
@@ -95,11 +107,12 @@ fn merge(def: &TableDef, rows: &TableView) -> Option<Job> {
     let (_, mut segments) = tiers.into_iter().find(|(_, segments)| segments.len() >= FANOUT)?;
     // Neighbours by the clustering key: what is merged then covers a narrow range of it. The sort is stable: others go by age.
     segments.sort_by(|a, b| compare(lower_bound(def, a), lower_bound(def, b)));
-    let (mut rows, mut bytes) = (0, 0);
+    let (mut rows, mut bytes, mut decoded) = (0, 0, 0);
     let fitting = segments.iter().take(FANOUT).take_while(|s| {
         rows += s.rows;
         bytes += s.bytes;
-        rows <= SEGMENT_ROWS as u64 && bytes <= INPUT_BYTES_MAX
+        decoded += decoded_bytes(s);
+        rows <= SEGMENT_ROWS as u64 && bytes <= INPUT_BYTES_MAX && decoded <= INPUT_DECODED_BYTES_MAX
     });
     let count = fitting.count().max(2);
     segments.truncate(count);

@@ -9,29 +9,33 @@ use quire_cache::Tier;
 use quire_kit::clock;
 use quire_objects::ObjectError;
 use quire_proto::v1;
-use quire_types::{PageError, PageRead, READ_BYTES_MAX, SegmentId, TableId, Term, page_checksum};
+use quire_types::{PageError, PageRead, READ_BYTES_MAX, SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::MESSAGE_BYTES_MAX;
 use crate::pages::{PageStore, StoreError};
 
 /// Pages in one request.
 const READS_MAX: usize = 4096;
-/// One page, when a single value made it larger than others: it must fit in a message of 64 MiB.
-const PAGE_BYTES_LIMIT: usize = (64 << 20) - (1 << 10);
+/// One page that is sent in parts, when single values made it larger than others. No upload is as large, and compaction writes a value in
+/// about the bytes that it had.
+const PAGE_BYTES_LIMIT: usize = 2 * UPLOAD_BYTES_MAX as usize;
+/// One page for a caller that takes no parts: it must fit in a message.
+const WHOLE_PAGE_BYTES_LIMIT: usize = MESSAGE_BYTES_MAX - (1 << 10);
 /// Pages of one request that are read at once.
 const READS_AT_ONCE: usize = 64;
 /// Page bytes that are read and not yet sent, of all requests: sixteen whole ones.
 const READING_KIB_MAX: usize = 16 * (READ_BYTES_MAX >> 10);
+/// A larger page counts as so many bytes of those: it would wait for ever for more than all, and others are read beside it.
+const READING_PAGE_BYTES_MAX: u64 = (READING_KIB_MAX as u64) << 9;
 /// Replies that wait for the connection to take them.
 const REPLIES_WAITING_MAX: usize = 4;
 /// Parts of a page are at least this large, whatever is asked for.
 const PART_BYTES_MIN: usize = 4 << 10;
 /// A caller that takes nothing for so long is gone, and its pages' room is wanted by others.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// An upload: a segment of a million rows is well below it.
-const UPLOAD_BYTES_MAX: u64 = 512 << 20;
 /// Uploads in memory, of all callers; others wait.
 const UPLOADING_KIB_MAX: usize = 1 << 20;
 /// Between two parts of an upload.
@@ -93,7 +97,7 @@ impl v1::pages_server::Pages for PageService {
     async fn read_pages(&self, request: Request<v1::ReadPagesRequest>) -> Result<Response<Self::ReadPagesStream>, Status> {
         let request = request.into_inner();
         let part_bytes = if request.part_bytes_max == 0 { usize::MAX } else { (request.part_bytes_max as usize).max(PART_BYTES_MIN) };
-        let reads = checked(request.reads)?;
+        let reads = checked(request.reads, part_bytes)?;
         let (replies, receiver) = mpsc::channel(REPLIES_WAITING_MAX);
         quire_kit::task::spawn("read pages", send_pages(self.clone(), reads, part_bytes, replies));
         Ok(Response::new(ReceiverStream::new(receiver).boxed()))
@@ -101,13 +105,17 @@ impl v1::pages_server::Pages for PageService {
 }
 
 /// The request's reads as ours, within the bounds.
-fn checked(reads: Vec<v1::PageRead>) -> Result<Vec<PageRead>, Status> {
+fn checked(reads: Vec<v1::PageRead>, part_bytes: usize) -> Result<Vec<PageRead>, Status> {
     if reads.len() > READS_MAX {
         return Err(Status::invalid_argument(format!("{} pages asked for, at most {READS_MAX} at once", reads.len())));
     }
     let reads: Vec<PageRead> = reads.into_iter().map(PageRead::from).collect();
     let bytes: usize = reads.iter().map(|r| r.length as usize).sum();
-    let bytes_max = if reads.len() == 1 { PAGE_BYTES_LIMIT } else { READ_BYTES_MAX };
+    let bytes_max = match reads.len() {
+        1 if part_bytes <= WHOLE_PAGE_BYTES_LIMIT => PAGE_BYTES_LIMIT,
+        1 => WHOLE_PAGE_BYTES_LIMIT,
+        _ => READ_BYTES_MAX,
+    };
     if bytes > bytes_max {
         return Err(Status::invalid_argument(format!("{bytes} bytes asked for, at most {bytes_max} at once")));
     }
@@ -130,7 +138,7 @@ async fn send_pages(
     let read = |(index, read): (usize, PageRead)| {
         let service = &service;
         async move {
-            let room = acquire(&service.reading, u64::from(read.length)).await;
+            let room = acquire(&service.reading, u64::from(read.length).min(READING_PAGE_BYTES_MAX)).await;
             let result = match &room {
                 Ok(_) => service.store.read(read).await,
                 Err(status) => Err(PageError::Unavailable { page: read.page, reason: status.message().to_string() }),
@@ -139,7 +147,7 @@ async fn send_pages(
         }
     };
     let mut pages = std::pin::pin!(futures::stream::iter(reads.into_iter().enumerate()).map(read).buffer_unordered(READS_AT_ONCE));
-    while let Some((index, result, _room)) = pages.next().await {
+    'pages: while let Some((index, result, _room)) = pages.next().await {
         match &result {
             Ok((page, tier)) => {
                 bytes += page.len() as u64;
@@ -147,14 +155,10 @@ async fn send_pages(
             }
             Err(_) => failed += 1,
         }
-        let send = async {
-            for reply in in_replies(index, result, part_bytes) {
-                replies.send(Ok(reply)).await?;
+        for reply in in_replies(index, result, part_bytes) {
+            if !matches!(clock::timeout(SEND_TIMEOUT, replies.send(Ok(reply))).await, Ok(Ok(()))) {
+                break 'pages; // the caller is gone, or as good as
             }
-            Ok::<_, mpsc::error::SendError<_>>(())
-        };
-        if !matches!(clock::timeout(SEND_TIMEOUT, send).await, Ok(Ok(()))) {
-            break; // the caller is gone, or as good as
         }
     }
     metrics::counter!("quire_storage_pages_total").increment(count as u64);

@@ -56,6 +56,18 @@ fn run(first_id: u64, count: u64, rows: u64) -> Vec<Arc<SegmentMeta>> {
 }
 
 #[test]
+fn large_values_that_compress_well_are_merged_a_few_at_a_time() {
+    let resized = |rows, bytes, groups| {
+        let resize =
+            |small: Arc<SegmentMeta>| SegmentMeta { bytes, row_groups: vec![small.row_groups[0].clone(); groups], ..(*small).clone() };
+        view(run(10, 8, rows).into_iter().map(resize).map(Arc::new).collect(), [])
+    };
+    assert_eq!(merged(&resized(1, 800 << 10, 1)).len(), 2, "each is one value of 200 MiB");
+    assert_eq!(merged(&resized(128, 600 << 10, 16)).len(), 4, "each has 128 values of 1 MiB");
+    assert_eq!(merged(&resized(2, 1600 << 10, 2)).len(), 0, "they are large enough");
+}
+
+#[test]
 fn eight_of_a_tier_are_merged_by_their_keys() {
     assert_eq!(merged(&view(run(10, 7, 100), [])), Vec::<u64>::new());
     assert_eq!(merged(&view(run(10, 8, 100), [])), (10..18).rev().collect::<Vec<_>>());

@@ -154,7 +154,7 @@ async fn bad_uploads_leave_nothing() {
 async fn requests_beyond_the_bounds_are_refused() {
     let (_dir, mut client) = serve().await;
     let read = |offset, length| v1::PageRead { table: 1, segment: 1, term: 1, row_group: 0, column: 0, offset, length, checksum: 0 };
-    for reads in [vec![read(0, 1); 4097], vec![read(0, 9 << 20); 2], vec![read(0, 64 << 20)], vec![read(u64::MAX, 1)]] {
+    for reads in [vec![read(0, 1); 4097], vec![read(0, 9 << 20); 2], vec![read(0, 256 << 20)], vec![read(u64::MAX, 1)]] {
         assert_eq!(get(&mut client, reads).await.unwrap_err().code(), Code::InvalidArgument);
     }
     assert!(get(&mut client, vec![]).await.unwrap().is_empty());
