@@ -31,6 +31,8 @@ const PART_BYTES: usize = 64 << 20;
 /// Changes since the last one that are worth a new one, at least; if that was larger, as many as it has. So reading the changes takes no longer
 /// than reading the checkpoint, or than some hundred milliseconds.
 const CHANGED_BYTES_MIN: u64 = 64 << 20;
+/// Objects of changes since the last one that are worth a new one, however small they are: five minutes of commits, and five rounds of reads.
+const OBJECTS_MAX: u64 = 300;
 /// However few there are.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 /// After a failure.
@@ -55,6 +57,10 @@ struct Last {
     bytes: u64,
     /// What had been queued for the archive when it was made.
     queued_bytes: u64,
+    /// Objects of changes that earlier leaders wrote after it.
+    objects_before: u64,
+    /// The objects of changes that this node had written when it was made, or found.
+    uploaded: u64,
     /// `None` when there is none.
     made: Option<Instant>,
     /// Segments that need not be described again.
@@ -103,9 +109,11 @@ impl Checkpointer {
         let view = self.replica.view();
         let Terms { at, gap, queued_bytes, .. } = agreed.terms();
         let changed = queued_bytes.saturating_sub(known.queued_bytes);
+        let uploaded = self.archived.uploaded();
+        let is_much = changed >= CHANGED_BYTES_MIN.max(known.bytes) || known.objects_before + (uploaded - known.uploaded) >= OBJECTS_MAX;
         let is_due = match known.made {
             // After a gap too: only what follows a checkpoint leads anywhere.
-            Some(made) => changed >= CHANGED_BYTES_MIN.max(known.bytes) || clock::since(made) >= AGE_MAX || known.lsn < gap,
+            Some(made) => is_much || clock::since(made) >= AGE_MAX || known.lsn < gap,
             None => true,
         };
         if view.lsn <= known.lsn || !is_due {
@@ -117,6 +125,7 @@ impl Checkpointer {
         let lsn = view.lsn;
         self.archived.checkpointed(lsn);
         (known.lsn, known.bytes, known.queued_bytes, known.made) = (lsn, bytes, queued_bytes, Some(clock::now()));
+        (known.objects_before, known.uploaded) = (0, uploaded);
         tracing::info!(lsn = lsn.0, bytes, milliseconds = clock::since(began).as_millis() as u64, "wrote a checkpoint into the archive");
         metrics::counter!("quire_archive_checkpoints_total").increment(1);
         self.remove_old(&names).await
@@ -125,26 +134,22 @@ impl Checkpointer {
     /// The newest checkpoint that another leader has written.
     async fn find_last(&self, names: &Names, term: Term) -> Result<Last, ArchiveError> {
         let queued_bytes = self.replica.published().agreed().terms().queued_bytes;
-        let Some(newest) = names.list(&self.objects).await?.checkpoints.pop() else {
-            return Ok(Last { term, lsn: Lsn(0), bytes: 0, queued_bytes, made: None, described: Described::default() });
+        let (uploaded, described) = (self.archived.uploaded(), Described::default());
+        let listing = names.list(&self.objects).await?;
+        let Some(newest) = listing.checkpoints.last() else {
+            return Ok(Last { term, lsn: Lsn(0), bytes: 0, queued_bytes, objects_before: 0, uploaded, made: None, described });
         };
-        let done = read_done(&self.objects, &newest).await?;
+        let done = read_done(&self.objects, newest).await?;
         let (lsn, bytes, made) = (newest.lsn, done.bytes, Some(clock::now()));
-        Ok(Last { term, lsn, bytes, queued_bytes, made, described: Described::default() })
+        let objects_before = listing.changes.iter().filter(|changes| changes.last > lsn).count() as u64;
+        Ok(Last { term, lsn, bytes, queued_bytes, objects_before, uploaded, made, described })
     }
 
     /// Removes what leads only to states whose segments are gone.
     async fn remove_old(&self, names: &Names) -> Result<(), ArchiveError> {
         let listing = names.list(&self.objects).await?;
         let Some(now) = self.replica.store_clock.now_for_removal() else { return Ok(()) };
-        let mut kept_from = None;
-        for checkpoint in listing.checkpoints.iter().rev() {
-            let done = self.objects.head(&names::done(&checkpoint.prefix)).await?;
-            if now.saturating_sub(done.modified) >= self.history {
-                kept_from = Some(checkpoint);
-                break;
-            }
-        }
+        let kept_from = listing.checkpoints.iter().rfind(|checkpoint| now.saturating_sub(checkpoint.finished) >= self.history);
         let Some(kept_from) = kept_from else { return Ok(()) };
         let kept_from = if self.replica.published().agreed().level() < Level::FIFTH {
             kept_from.lsn
@@ -267,7 +272,7 @@ fn next_part(store: &dyn OrderedStore, log: String, lsn: Lsn, at: LogTime, left:
 
 /// What the last object of a checkpoint says.
 pub(crate) async fn read_done(objects: &Objects, checkpoint: &CheckpointName) -> Result<v1::ArchiveCheckpoint, ArchiveError> {
-    encoding::read(objects, &names::done(&checkpoint.prefix)).await
+    encoding::read_listed(objects, &names::done(&checkpoint.prefix), checkpoint.done_bytes).await
 }
 
 #[cfg(test)]
@@ -277,8 +282,8 @@ mod tests {
 
     #[test]
     fn what_a_later_checkpoint_has_goes() {
-        let checkpoint = |lsn| CheckpointName { lsn: Lsn(lsn), prefix: format!("c{lsn}") };
-        let changes = |first, last| ChangesName { first: Lsn(first), last: Lsn(last), key: format!("{first}-{last}") };
+        let checkpoint = |lsn| CheckpointName { lsn: Lsn(lsn), prefix: format!("c{lsn}"), done_bytes: 0, finished: Duration::ZERO };
+        let changes = |first, last| ChangesName { first: Lsn(first), last: Lsn(last), key: format!("{first}-{last}"), bytes: 0 };
         let listing = Listing {
             checkpoints: vec![checkpoint(10), checkpoint(20), checkpoint(30)],
             changes: vec![changes(1, 10), changes(11, 20), changes(15, 25), changes(26, 40)],

@@ -55,8 +55,16 @@ fn decode<M: Message + Default>(mut bytes: Bytes) -> Result<M, String> {
 
 /// Reads an object and looks whether it is what was written.
 pub(crate) async fn read<M: Message + Default + 'static>(objects: &Objects, key: &str) -> Result<M, ArchiveError> {
-    let length = objects.head(key).await?.bytes;
-    let bytes = objects.get_range(key, 0..length).await?;
+    read_listed(objects, key, objects.head(key).await?.bytes).await
+}
+
+/// Like [`read`], in one request, for an object whose length a listing gave.
+pub(crate) async fn read_listed<M: Message + Default + 'static>(objects: &Objects, key: &str, length: u64) -> Result<M, ArchiveError> {
+    open(key, objects.get_range(key, 0..length).await?).await
+}
+
+/// Checks and decodes the bytes of the object `key`.
+pub(crate) async fn open<M: Message + Default + 'static>(key: &str, bytes: Bytes) -> Result<M, ArchiveError> {
     let decoded = quire_kit::task::blocking(move || decode(bytes)).await;
     decoded.map_err(|reason| ArchiveError::Damaged { key: key.to_string(), reason })
 }

@@ -5,10 +5,10 @@
 //!
 //! LSNs have 16 hex digits, so that the order of names is theirs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use quire_objects::{ObjectError, Objects};
+use quire_objects::{ObjectError, ObjectInfo, Objects};
 use quire_types::{Lsn, Term};
 
 const ROOT: &str = "quire";
@@ -25,6 +25,10 @@ pub(crate) struct CheckpointName {
     pub(crate) lsn: Lsn,
     /// What its objects' keys begin with.
     pub(crate) prefix: String,
+    /// The length of its last object, `done`.
+    pub(crate) done_bytes: u64,
+    /// When `done` was written, as time since 1970-01-01 UTC by the store's clock.
+    pub(crate) finished: Duration,
 }
 
 /// An object with changes.
@@ -33,6 +37,7 @@ pub(crate) struct ChangesName {
     pub(crate) first: Lsn,
     pub(crate) last: Lsn,
     pub(crate) key: String,
+    pub(crate) bytes: u64,
 }
 
 /// What the store has of one log, by LSN.
@@ -65,8 +70,13 @@ impl Names {
     }
 
     pub(crate) async fn list(&self, objects: &Objects) -> Result<Listing, ObjectError> {
-        let found = objects.list(&self.root).await?;
-        Ok(self.sort(found.into_iter().map(|object| object.key)))
+        Ok(self.sort(objects.list(&self.root).await?))
+    }
+
+    /// The lengths of all objects of the log's checkpoints, by key.
+    pub(crate) async fn checkpoint_lengths(&self, objects: &Objects) -> Result<HashMap<String, u64>, ObjectError> {
+        let found = objects.list(&format!("{}/checkpoints", self.root)).await?;
+        Ok(found.into_iter().map(|object| (object.key, object.bytes)).collect())
     }
 
     /// The logs that have an archive, and when each was last written to, as time since 1970-01-01 UTC.
@@ -82,16 +92,16 @@ impl Names {
         Ok(logs)
     }
 
-    fn sort(&self, keys: impl Iterator<Item = String>) -> Listing {
+    fn sort(&self, objects: Vec<ObjectInfo>) -> Listing {
         let mut listing = Listing::default();
-        for key in keys {
+        for ObjectInfo { key, bytes, modified } in objects {
             let Some(name) = key.strip_prefix(&self.root) else { continue };
             if let Some((first, last)) = name.strip_prefix("/changes/").and_then(range) {
-                listing.changes.push(ChangesName { first, last, key });
+                listing.changes.push(ChangesName { first, last, key, bytes });
             } else if let Some((lsn, part)) = name.strip_prefix("/checkpoints/").and_then(checkpoint_part) {
                 if part == DONE {
                     let prefix = key[..key.len() - DONE.len() - 1].to_string();
-                    listing.checkpoints.push(CheckpointName { lsn, prefix });
+                    listing.checkpoints.push(CheckpointName { lsn, prefix, done_bytes: bytes, finished: modified });
                 }
                 listing.parts.push((lsn, key));
             }
@@ -144,10 +154,14 @@ mod tests {
             done(&second),
             "quire/abc/else".to_string(),
         ];
-        let listing = names.sort(keys.clone().into_iter());
-        let changes = |first, last, key: &String| ChangesName { first: Lsn(first), last: Lsn(last), key: key.clone() };
+        let listing = names.sort(keys.clone().map(|key| ObjectInfo { key, bytes: 7, modified: Duration::MAX }).into());
+        let changes = |first, last, key: &String| ChangesName { first: Lsn(first), last: Lsn(last), key: key.clone(), bytes: 7 };
         assert_eq!(listing.changes, [changes(1, 20, &keys[1]), changes(21, 300, &keys[0])]);
-        assert_eq!(listing.checkpoints, [CheckpointName { lsn: Lsn(20), prefix: second }], "the other one is not done");
+        assert_eq!(
+            listing.checkpoints,
+            [CheckpointName { lsn: Lsn(20), prefix: second, done_bytes: 7, finished: Duration::MAX }],
+            "the other one is not done"
+        );
         assert_eq!(listing.parts.len(), 3);
     }
 }

@@ -2,18 +2,28 @@
 //!
 //! Nothing is certified again, so every version gets the same database out of the same archive.
 
+use std::collections::VecDeque;
 use std::time::{Duration, UNIX_EPOCH};
 
+use bytes::Bytes;
+use futures::future::join_all;
 use prost::Message;
 use quire_kit::task;
-use quire_objects::Objects;
+use quire_objects::{ObjectError, Objects};
 use quire_proto::v1;
 use quire_types::{Change, LogTime, Lsn, View};
 
-use super::names::{CheckpointName, Listing};
+use super::names::{ChangesName, CheckpointName, Listing, Names};
 use super::restore::RestoreError;
 use super::segment_descriptions::Descriptions;
 use super::{checkpoint, encoding, names, queue};
+
+/// Objects that are read at once: a store answers that many about as fast as one.
+const READ_AT_ONCE: usize = 64;
+/// No further object joins them once they have so many bytes.
+const READ_AT_ONCE_BYTES: u64 = 32 << 20;
+/// Checkpoints whose times are read at once: a day of history has hundreds.
+const TIMES_READ_AT_ONCE: usize = 16;
 
 /// Up to where to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,13 +77,20 @@ impl<F: Follower> Replay<F> {
     pub(crate) async fn begin(mut self, objects: &Objects, log: &str, from: Option<&CheckpointName>) -> Result<Replay<F>, RestoreError> {
         let Some(from) = from else { return Ok(self) };
         let done = checkpoint::read_done(objects, from).await?;
-        for number in 0..done.parts as usize {
-            self = self.take_all(read(objects, &names::part(&from.prefix, number), log).await?).await?;
+        let lengths = Names::of(log).checkpoint_lengths(objects).await?;
+        let keys = (0..done.parts as usize).map(|number| names::part(&from.prefix, number)).chain(done.described_in.iter().cloned());
+        let listed = keys.map(|key| match lengths.get(&key) {
+            Some(length) => Ok((key, *length)),
+            None => Err(ObjectError::NotFound { key }),
+        });
+        let mut parts = ReadAhead::new(objects, log, listed.collect::<Result<_, _>>()?);
+        for _ in 0..done.parts {
+            self = self.take_all(parts.read_next().await?.unwrap_or_default()).await?;
         }
         if !done.segments.is_empty() {
             let mut descriptions = Descriptions::default();
-            for key in &done.described_in {
-                descriptions.add(read(objects, key, log).await?);
+            while let Some(part) = parts.read_next().await? {
+                descriptions.add(part);
             }
             let missing = || RestoreError::Archive(format!("{} names segments that are described nowhere", from.prefix));
             let changes = descriptions.take(&done.segments).ok_or_else(missing)?;
@@ -92,25 +109,19 @@ impl<F: Follower> Replay<F> {
         listing: &Listing,
         target: RestoreTarget,
     ) -> Result<Replay<F>, RestoreError> {
-        for changes in &listing.changes {
-            let reached = self.view.lsn;
-            if target == RestoreTarget::Lsn(reached) {
-                break;
-            }
-            if changes.last <= reached {
-                continue;
-            }
-            if changes.first.0 > reached.0 + 1 {
-                return Err(RestoreError::Hole { after: reached, at: shown(self.at), next: changes.first });
-            }
-            let new = read(objects, &changes.key, log).await?;
+        let (run, after_hole) = unbroken_run(&listing.changes, self.view.lsn, target);
+        let mut run = ReadAhead::new(objects, log, run.iter().map(|changes| (changes.key.clone(), changes.bytes)).collect());
+        while let Some(new) = run.read_next().await? {
             let is_over;
             (self, is_over) = self.take_up_to(new, target).await?;
             if is_over {
-                break;
+                return Ok(self);
             }
         }
-        Ok(self)
+        match after_hole {
+            Some(next) => Err(RestoreError::Hole { after: self.view.lsn, at: shown(self.at), next }),
+            None => Ok(self),
+        }
     }
 
     /// Takes what is new among these, up to the target; whether that was before their end.
@@ -144,11 +155,64 @@ impl<F: Follower> Replay<F> {
     }
 }
 
-async fn read(objects: &Objects, key: &str, log: &str) -> Result<Vec<v1::Decided>, RestoreError> {
-    let part: v1::ArchivePart = encoding::read(objects, key).await?;
-    match part.log == log {
-        true => Ok(part.decided),
-        false => Err(RestoreError::Archive(format!("{key} is of the log {}", part.log))),
+/// The objects that lead on from `reached` towards the target without a hole; and the first LSN behind the hole, if one ends them.
+fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) -> (Vec<&ChangesName>, Option<Lsn>) {
+    let mut run = vec![];
+    for changes in all {
+        if matches!(target, RestoreTarget::Lsn(to) if to <= reached) {
+            break;
+        }
+        if changes.first.0 > reached.0 + 1 {
+            return (run, Some(changes.first));
+        }
+        if changes.last > reached {
+            reached = changes.last;
+            run.push(changes);
+        }
+    }
+    (run, None)
+}
+
+/// Gives objects of the archive in order, and fetches many at once. An object that cannot be read is an error only when its turn comes.
+struct ReadAhead<'a> {
+    objects: &'a Objects,
+    log: &'a str,
+    /// Keys and lengths.
+    unread: VecDeque<(String, u64)>,
+    fetched: VecDeque<(String, Result<Bytes, ObjectError>)>,
+}
+
+impl<'a> ReadAhead<'a> {
+    fn new(objects: &'a Objects, log: &'a str, unread: VecDeque<(String, u64)>) -> ReadAhead<'a> {
+        ReadAhead { objects, log, unread, fetched: VecDeque::new() }
+    }
+
+    /// The decisions in the next object; `None` after the last object.
+    async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
+        if self.fetched.is_empty() {
+            self.fetch().await;
+        }
+        let Some((key, bytes)) = self.fetched.pop_front() else { return Ok(None) };
+        let part: v1::ArchivePart = encoding::open(&key, bytes?).await?;
+        match part.log == self.log {
+            true => Ok(Some(part.decided)),
+            false => Err(RestoreError::Archive(format!("{key} is of the log {}", part.log))),
+        }
+    }
+
+    async fn fetch(&mut self) {
+        let (objects, mut reads, mut bytes) = (self.objects, vec![], 0);
+        while reads.len() < READ_AT_ONCE
+            && bytes < READ_AT_ONCE_BYTES
+            && let Some((key, length)) = self.unread.pop_front()
+        {
+            bytes += length;
+            reads.push(async move {
+                let read = objects.get_range(&key, 0..length).await;
+                (key, read)
+            });
+        }
+        self.fetched = join_all(reads).await.into();
     }
 }
 
@@ -160,13 +224,12 @@ pub(crate) async fn base(
     first: Option<Lsn>,
     target: RestoreTarget,
 ) -> Result<Option<CheckpointName>, RestoreError> {
-    for checkpoint in listing.checkpoints.iter().rev() {
-        let at_us = match target {
-            RestoreTarget::Time(_) => checkpoint::read_done(objects, checkpoint).await?.at_us,
-            RestoreTarget::Newest | RestoreTarget::Lsn(_) => 0,
-        };
-        if target.includes(checkpoint.lsn.0, at_us) {
-            return Ok(Some(checkpoint.clone()));
+    for checkpoints in listing.checkpoints.rchunks(TIMES_READ_AT_ONCE) {
+        let times = join_all(checkpoints.iter().map(|checkpoint| time_for(objects, checkpoint, target)).collect::<Vec<_>>()).await;
+        for (checkpoint, at_us) in checkpoints.iter().zip(times).rev() {
+            if target.includes(checkpoint.lsn.0, at_us?) {
+                return Ok(Some(checkpoint.clone()));
+            }
         }
     }
     if first == Some(Lsn(1)) {
@@ -177,6 +240,14 @@ pub(crate) async fn base(
         None => "it begins with its first checkpoint, which a storage group writes within seconds".to_string(),
     };
     Err(RestoreError::Unreachable(begins))
+}
+
+/// A checkpoint's time, which takes a request, if the target is a time.
+async fn time_for(objects: &Objects, checkpoint: &CheckpointName, target: RestoreTarget) -> Result<u64, RestoreError> {
+    match target {
+        RestoreTarget::Time(_) => Ok(checkpoint::read_done(objects, checkpoint).await?.at_us),
+        RestoreTarget::Newest | RestoreTarget::Lsn(_) => Ok(0),
+    }
 }
 
 /// A time as people write it.

@@ -1,6 +1,8 @@
 //! The queue of what was decided, into the object store.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +24,8 @@ use crate::store::OrderedStore;
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a look that took long.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Between two measurements of the lag while a look does not end.
+const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 /// Uncompressed bytes after which an object is closed.
 const PART_BYTES: usize = 8 << 20;
 /// Between two entries of the log that say how far the archive is: until then the queue is kept, some seconds' worth.
@@ -39,6 +43,19 @@ pub(crate) struct Archived {
     inner: Mutex<Progress>,
     /// The newest checkpoint that this node knows of.
     checkpoint: Mutex<Lsn>,
+    /// `None` unless this node leads.
+    position: Mutex<Option<Position>>,
+    /// Objects of changes that this node has written.
+    uploaded: AtomicU64,
+}
+
+/// What the lag is measured from: a copy of what [`Leading`] has, which can be read while a request hangs.
+#[derive(Clone, Copy, Debug)]
+struct Position {
+    through: Lsn,
+    stuck: Option<(Lsn, Instant)>,
+    /// When a decision after `through` was first seen in the queue.
+    waiting_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,6 +76,11 @@ impl Archived {
 
     fn set(&self, progress: Progress) {
         *self.inner.lock() = progress;
+    }
+
+    /// Objects of changes that this node has written since its start.
+    pub(crate) fn uploaded(&self) -> u64 {
+        self.uploaded.load(Ordering::Relaxed)
     }
 
     /// There is a checkpoint of this LSN.
@@ -105,6 +127,7 @@ pub(crate) async fn run_uploader(uploader: Uploader, shutdown: Shutdown) {
             biased;
             () = shutdown.triggered() => return,
             () = Box::pin(uploader.look(&mut leading)) => {}
+            never = uploader.keep_measuring() => match never {},
         }
         wait = LOOK_INTERVAL.saturating_sub(clock::since(began)).max(LOOK_INTERVAL_MIN);
     }
@@ -116,6 +139,7 @@ impl Uploader {
         let log = self.replica.published().log_name().filter(|_| self.replica.is_leader() && agreed.level() >= Level::THIRD);
         let Some(log) = log else {
             *leading = None;
+            *self.archived.position.lock() = None;
             self.archived.set(Progress { through: agreed.terms().archived, ..Progress::default() });
             return;
         };
@@ -132,6 +156,7 @@ impl Uploader {
             Some(leading) if leading.term == term => leading,
             other => other.insert(begin()),
         };
+        self.publish(leading);
         match self.upload(leading).await {
             Ok(()) => {
                 if leading.complained {
@@ -146,16 +171,23 @@ impl Uploader {
         self.mark(leading).await;
     }
 
-    /// Writes what is in the queue, an object after the other.
+    /// Writes what is in the queue as one object, or as several full ones. What is committed meanwhile waits for the next look.
     async fn upload(&self, leading: &mut Leading) -> Result<(), ArchiveError> {
         loop {
             leading.through = leading.through.max(self.replica.published().agreed().terms().archived);
             let (store, after, log) = (self.store.clone(), leading.through, leading.log.clone());
-            let Some((first, last, bytes)) = task::blocking(move || gather(store.as_ref(), log, after)).await? else { return Ok(()) };
+            let Some(Gathered { first, last, bytes, is_full }) = task::blocking(move || gather(store.as_ref(), log, after)).await? else {
+                return Ok(());
+            };
             let key = Names::of(&leading.log).changes(first, last, leading.term);
             let put = clock::timeout(PUT_MAX, encoding::put(&self.objects, &key, bytes)).await;
             put.unwrap_or_else(|_| Err(unavailable("no answer to a put")))?;
             leading.through = last;
+            self.archived.uploaded.fetch_add(1, Ordering::Relaxed);
+            if !is_full {
+                return Ok(());
+            }
+            self.publish(leading);
         }
     }
 
@@ -182,7 +214,37 @@ impl Uploader {
 
     /// Measures how far the archive is behind, and gives up its continuity before the queue fills the disk.
     async fn report(&self, leading: &mut Leading) {
-        let (store, after) = (self.store.clone(), leading.through);
+        self.publish(leading);
+        self.measure().await;
+        let queued_bytes = self.archived.progress().queued_bytes;
+        if self.space.measure().is_some_and(|(_, total)| queued_bytes > total / QUEUE_SHARE) {
+            self.give_up(leading, leading.through).await;
+        }
+    }
+
+    /// Says from where the lag is measured.
+    fn publish(&self, leading: &mut Leading) {
+        leading.stuck = match self.replica.published().agreed().terms().gap > *self.archived.checkpoint.lock() {
+            true => leading.stuck.or(Some((Lsn(0), clock::now()))),
+            false => None,
+        };
+        let mut position = self.archived.position.lock();
+        let waiting_since = position.filter(|before| before.through == leading.through).and_then(|before| before.waiting_since);
+        *position = Some(Position { through: leading.through, stuck: leading.stuck, waiting_since });
+    }
+
+    /// Keeps the lag true while a look waits for the object store.
+    async fn keep_measuring(&self) -> Infallible {
+        loop {
+            clock::sleep(MEASURE_INTERVAL).await;
+            self.measure().await;
+        }
+    }
+
+    /// Finds out how long the oldest decision after the published position has waited.
+    async fn measure(&self) {
+        let Some(after) = self.archived.position.lock().map(|position| position.through) else { return };
+        let store = self.store.clone();
         let queued = match task::blocking(move || queue::waiting(store.as_ref(), after)).await {
             Ok(queued) => queued,
             Err(error) => {
@@ -190,19 +252,18 @@ impl Uploader {
                 return;
             }
         };
-        let (lag, queued_bytes) = queued.map_or((Duration::ZERO, 0), |(at, bytes)| (age(at), bytes));
-        leading.stuck = match self.replica.published().agreed().terms().gap > *self.archived.checkpoint.lock() {
-            true => leading.stuck.or(Some((Lsn(0), clock::now()))),
-            false => None,
+        let mut position = self.archived.position.lock();
+        let Some(position) = position.as_mut().filter(|position| position.through == after) else { return };
+        let (lag, queued_bytes) = match queued {
+            // A decision's time is ahead of this node's clock if an earlier leader's clock was.
+            Some((at, bytes)) => (age(at).max(clock::since(*position.waiting_since.get_or_insert_with(clock::now))), bytes),
+            None => (Duration::ZERO, 0),
         };
-        let (through, lag) = match leading.stuck {
+        let (through, lag) = match position.stuck {
             Some((before, since)) => (before, lag.max(clock::since(since))),
-            None => (leading.through, lag),
+            None => (after, lag),
         };
         self.archived.set(Progress { through, lag, queued_bytes });
-        if self.space.measure().is_some_and(|(_, total)| queued_bytes > total / QUEUE_SHARE) {
-            self.give_up(leading, leading.through).await;
-        }
     }
 
     /// Drops the queue: commits go on, and the archive begins anew with a checkpoint.
@@ -243,9 +304,19 @@ fn age(at: LogTime) -> Duration {
     clock::wall().saturating_sub(Duration::from_micros(at.0))
 }
 
-/// The next object: its first and last LSN and its bytes. `None` when everything is archived.
-fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<(Lsn, Lsn, Bytes)>, ArchiveError> {
+/// The next object.
+struct Gathered {
+    first: Lsn,
+    last: Lsn,
+    bytes: Bytes,
+    /// It was closed for its size: more may be queued.
+    is_full: bool,
+}
+
+/// `None` when everything is archived.
+fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<Gathered>, ArchiveError> {
     let decided = queue::after(store, after, PART_BYTES)?;
     let (Some(first), Some(last)) = (decided.first().map(|d| Lsn(d.lsn)), decided.last().map(|d| Lsn(d.lsn))) else { return Ok(None) };
-    Ok(Some((first, last, encoding::encode(&v1::ArchivePart { log, decided }))))
+    let is_full = decided.iter().map(prost::Message::encoded_len).sum::<usize>() >= PART_BYTES;
+    Ok(Some(Gathered { first, last, bytes: encoding::encode(&v1::ArchivePart { log, decided }), is_full }))
 }

@@ -7,6 +7,7 @@
 //!     QUIRE_SIM_SECONDS=…    otherwise: new ones for so long. With neither set, those that are always run
 //!     QUIRE_LOG=…            what the nodes log, as in production; debug has every message between them, too
 
+mod archive_pace;
 mod client;
 mod cures;
 mod disk;
@@ -123,6 +124,11 @@ fn nothing_is_committed_while_a_read_lease_holds() {
     for seed in setting("QUIRE_SIM_SEEDS").map_or(1..3, |seeds| range(&seeds)) {
         run_story(seed, leases::tell());
     }
+}
+
+#[test]
+fn the_archive_of_steady_commits_is_few_objects_and_quick_to_read() {
+    run_story(1, archive_pace::tell());
 }
 
 #[test]
