@@ -1,5 +1,6 @@
 //! The page cache: looks a page up in memory, then on disk, then asks its source.
 
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,8 +10,9 @@ use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
 use foyer::{Cache, CacheBuilder, S3FifoConfig};
 use metrics::Counter;
+use parking_lot::Mutex;
 use quire_kit::{clock, task};
-use quire_types::{PageError, PageId, PageRead, PageSource, page_checksum};
+use quire_types::{PageError, PageId, PageRead, PageSource, SegmentId, page_checksum};
 use tokio::sync::Semaphore;
 
 use crate::disk::DiskTier;
@@ -90,6 +92,8 @@ pub struct PageCache {
 struct Inner {
     name: &'static str,
     memory: Cache<PageId, ArrayRef>,
+    /// The pages that were put into `memory`, which cannot be listed; some are evicted by now.
+    inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
     disk: Option<DiskTier>,
     source: Arc<dyn PageSource>,
     decoding: Flights<Result<(ArrayRef, Tier), CacheError>>,
@@ -125,6 +129,7 @@ impl PageCache {
             pages: ["memory", "disk", "remote"].map(pages),
             name: options.name,
             memory,
+            inserted: Mutex::default(),
             disk,
             source,
             decoding: Flights::new(),
@@ -158,6 +163,21 @@ impl PageCache {
     /// Keeps a page in memory that has been computed, and is in no segment.
     pub fn keep(&self, page: PageId, array: ArrayRef) {
         self.inner.memory.insert(page, array);
+        self.inner.inserted.lock().entry(page.segment).or_default().insert(page);
+        self.report_memory();
+    }
+
+    /// Removes from memory the pages of all other segments than these.
+    pub fn retain_segments(&self, segments: &HashSet<SegmentId>) {
+        let others: Vec<_> = self.inner.inserted.lock().extract_if(|segment, _| !segments.contains(segment)).collect();
+        for page in others.iter().flat_map(|(_, pages)| pages) {
+            self.inner.memory.remove(page);
+        }
+        self.report_memory();
+    }
+
+    fn report_memory(&self) {
+        metrics::gauge!("quire_cache_memory_bytes", "cache" => self.inner.name).set(self.memory_bytes() as f64);
     }
 
     /// The decoded page, and the tier it came from.
@@ -175,8 +195,7 @@ impl PageCache {
             }
             let (bytes, tier) = cache.encoded(read).await?;
             let array = cache.inner.decode(bytes, decode).await?;
-            cache.inner.memory.insert(read.page, array.clone());
-            metrics::gauge!("quire_cache_memory_bytes", "cache" => cache.inner.name).set(cache.memory_bytes() as f64);
+            cache.keep(read.page, array.clone());
             Ok((array, tier))
         };
         let flight = self.inner.decoding.join(read.page, work).await;

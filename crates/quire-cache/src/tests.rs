@@ -68,6 +68,18 @@ async fn a_page_is_fetched_and_decoded_once_for_all_who_ask() {
 }
 
 #[tokio::test]
+async fn pages_of_replaced_segments_leave_memory() {
+    let cache = open(None, 10 << 20, &Arc::default()).await;
+    let other = PageId { segment: SegmentId(10), ..read(1).page };
+    cache.decoded(read(1), decode).await.unwrap();
+    cache.keep(other, decode(bytes(2)).unwrap());
+    cache.retain_segments(&[other.segment].into());
+    assert!(!cache.has(&read(1).page) && cache.has(&other));
+    cache.retain_segments(&[].into());
+    assert_eq!(cache.memory_bytes(), 0);
+}
+
+#[tokio::test]
 async fn errors_are_told_to_all_and_kept_by_none() {
     let source = Arc::new(Source::default());
     let cache = open(None, 10 << 20, &source).await;

@@ -73,6 +73,11 @@ impl Manifest {
         self.named.iter().map(|named| named.bytes).sum()
     }
 
+    /// The ids of the segments.
+    pub fn ids(&self) -> impl Iterator<Item = SegmentId> {
+        self.named.iter().map(|named| named.id)
+    }
+
     /// Whether the segment is one of them.
     pub fn has(&self, segment: SegmentId) -> bool {
         self.named.iter().any(|named| named.id == segment)

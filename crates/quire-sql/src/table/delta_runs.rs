@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
+use quire_client::View;
 use quire_types::{ColumnDef, DeltaMeta, Lsn, RowId, TableDef, TableId, TableView, compact};
 
 use crate::SqlError;
@@ -163,6 +164,16 @@ impl DeltaRuns {
             next += taken;
         }
         (found, missing)
+    }
+
+    /// Frees the runs that are sealed in this snapshot, and those of tables that it does not have.
+    pub(crate) fn forget_sealed(&self, view: &View) {
+        self.tables.lock().retain(|table, definitions| {
+            let Some(rows) = view.tables.get(table) else { return false };
+            let unsealed = rows.delta.first().map_or(rows.next_row_id, |oldest| oldest.first);
+            definitions.iter_mut().for_each(|held| held.runs.retain(|run| run.end() > unsealed.0));
+            true
+        });
     }
 
     /// Keeps decoded batches, ascending, in the schema of the definition.

@@ -1,7 +1,7 @@
 //! Where computed keys are in a row group, by their hashes, in memory. Segments never change, so each row group is read once for an index.
 //! This is for computed keys what a page's order is for columns.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -49,6 +49,13 @@ struct Known {
 impl KnownKeys {
     pub(crate) fn get(&self, segment: SegmentId, row_group: usize, form: u64) -> Option<Arc<HashedKeys>> {
         self.0.lock().row_groups.get(&(segment, row_group, form)).cloned()
+    }
+
+    /// Forgets the keys of all other segments than these.
+    pub(crate) fn retain_segments(&self, segments: &HashSet<SegmentId>) {
+        let mut known = self.0.lock();
+        known.row_groups.retain(|(segment, ..), _| segments.contains(segment));
+        known.rows = known.row_groups.values().map(|keys| keys.0.len()).sum();
     }
 
     /// Whether those of a row group are here, or are worth to be made: when all room is taken, others go only after that was asked often.

@@ -1,6 +1,6 @@
 //! Decoded columns and delta rows for the scan: the page cache in front of the storage client.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use quire_cache::{CacheError, PageCache};
 use quire_client::{StorageClient, View};
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
+use quire_kit::clock::{self, Instant};
 use quire_scan::{ColumnSource, KeyReader, Order, RowFinder, ScanCounters, ScanError, TakenMember, Tier};
 use quire_segment::{Footer, Member, RowDecoder, decode_packed};
 use quire_types::{
@@ -44,12 +45,16 @@ const ORDERED_ROWS_MAX: usize = 64 << 20;
 /// So many pages are scanned without an order when no more is kept; then all orders are forgotten. A scan of more rows than that would
 /// otherwise sort all its pages each time, which takes a hundred times as long as going through them.
 const REFUSED_MAX: usize = 10_000;
+/// Between two sweeps for what sealing and compaction have replaced. A reader of an old snapshot has to decode that again after each.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// [`ColumnSource`] of a compute node.
 pub(crate) struct PageColumns {
     cache: PageCache,
     client: StorageClient,
     footers: Mutex<HashMap<SegmentId, Arc<Footer>>>,
+    /// When the caches were last swept.
+    swept: Mutex<Instant>,
     deltas: DeltaRuns,
     rows: RowDecoder,
     orders: Mutex<Orders>,
@@ -86,6 +91,7 @@ impl PageColumns {
             cache,
             client,
             footers: Mutex::default(),
+            swept: Mutex::new(clock::now()),
             deltas: DeltaRuns::default(),
             rows: RowDecoder::default(),
             orders: Mutex::default(),
@@ -114,12 +120,29 @@ impl PageColumns {
         }
         let footer = Footer::parse(segment).map_err(|e| decode_error(format!("footer of segment {:016x}", segment.id.0), e))?;
         let footer = Arc::new(footer);
+        self.sweep_if_due();
         let mut footers = self.footers.lock();
         if footers.len() >= FOOTERS_MAX {
             footers.clear();
         }
         footers.insert(segment.id, footer.clone());
         Ok(footer)
+    }
+
+    /// Frees what is cached of segments and delta rows that the newest snapshot does not have. Under steady updates the caches would
+    /// otherwise grow to their limits with rows that nobody reads again. Called whenever a segment or delta rows are new to the caches.
+    fn sweep_if_due(&self) {
+        let Some(mut swept) = self.swept.try_lock().filter(|swept| clock::since(**swept) >= SWEEP_INTERVAL) else { return };
+        *swept = clock::now();
+        let Some(view) = self.client.known_view() else { return };
+        let live: HashSet<SegmentId> = view.tables.values().flat_map(|rows| rows.segments.ids()).collect();
+        self.cache.retain_segments(&live);
+        self.deltas.forget_sealed(&view);
+        self.keys.retain_segments(&live);
+        self.footers.lock().retain(|segment, _| live.contains(segment));
+        let mut orders = self.orders.lock();
+        orders.pages.retain(|page, _| live.contains(&page.segment));
+        orders.rows = orders.pages.values().map(Order::rows_kept).sum();
     }
 
     pub(super) async fn page(
@@ -171,6 +194,7 @@ impl PageColumns {
             if missing.is_empty() {
                 return Ok(runs);
             }
+            self.sweep_if_due();
             let failed = |reason: String| ScanError::Delta { table: table.name.clone(), reason };
             let streams = Box::pin(self.client.deltas(table.id, &missing, lsn)).await.map_err(|e| failed(e.to_string()))?;
             let mut batches = Vec::with_capacity(missing.len());
