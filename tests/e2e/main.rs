@@ -55,6 +55,7 @@ mod rules;
 mod s3;
 mod same_rows;
 mod silence;
+mod storage_bounds;
 mod storage_group;
 mod tpch_refresh;
 mod transactions;

@@ -34,6 +34,8 @@ struct Open {
     connections: Vec<Arc<Connection>>,
     /// Processes whose connections are held up.
     cut_off: Vec<u32>,
+    /// Everybody's connections are held up.
+    holds_all: bool,
 }
 
 struct Connection {
@@ -75,6 +77,13 @@ impl Link {
         for connection in self.state.open().connections.drain(..) {
             connection.is_silent.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Nothing gets through from now on, over new connections either; or everything does again.
+    pub fn hold(&self, is_held: bool) {
+        let mut open = self.state.open();
+        open.holds_all = is_held;
+        open.connections.iter().for_each(|connection| connection.is_held.store(is_held, Ordering::Relaxed));
     }
 
     /// Nothing gets through between the node and this process, in either direction, until [`Link::mend`], and everything afterwards, as when a
@@ -128,7 +137,7 @@ impl State {
         let Ok(server) = TcpStream::connect(self.to) else { return };
         let Ok(port) = client.peer_addr().map(|address| address.port()) else { return };
         let mut open = self.open();
-        let is_held = open.cut_off.iter().any(|process| ports_of(*process).is_ok_and(|ports| ports.contains(&port)));
+        let is_held = open.holds_all || open.cut_off.iter().any(|process| ports_of(*process).is_ok_and(|ports| ports.contains(&port)));
         let is_held = AtomicBool::new(is_held);
         let connection = Arc::new(Connection { port, is_silent: AtomicBool::new(false), is_held });
         // Those of which nobody else knows have ended.

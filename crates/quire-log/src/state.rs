@@ -1,6 +1,6 @@
 //! The replicated state machine: applies entries, and remembers their outcomes.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,7 +27,8 @@ pub struct State {
     pub(crate) window: Window<Key>,
     pub(crate) locks: Window<Lock>,
     pub(crate) purged: Purged,
-    outcomes: HashMap<TxnId, Outcome>,
+    /// A tree, whose memory follows the number of outcomes. A hash table doubles once more long after that number is constant.
+    outcomes: BTreeMap<TxnId, Outcome>,
     /// Transactions by age, oldest first; the first has number `next_outcome - len`.
     outcome_order: VecDeque<TxnId>,
     next_outcome: u64,

@@ -35,7 +35,7 @@ use crate::raft::membership_change::Changes;
 use crate::raft::network::{MESSAGE_BYTES_MAX as RAFT_BYTES_MAX, Network};
 use crate::raft::rejoin_guard::{self, Gate, Joining};
 use crate::raft::state_machine::StateMachine;
-use crate::raft::{Raft, leadership_transfer, level_change, members, restored};
+use crate::raft::{Raft, leadership_transfer, level_change, log_purge, members, restored};
 use crate::readers::Readers;
 use crate::replica::{Published, Replica};
 use crate::report::run_reporter;
@@ -63,9 +63,6 @@ const ELECTION_MS: (u64, u64) = (500, 1000);
 /// Nobody else leads while a [read lease](crate::read_leases) holds, if a majority has answered what the leader sent so long before it began.
 pub(crate) const LEASED_ANSWER_AGE_MAX: Duration = Duration::from_millis(ELECTION_MS.1 - 100);
 const _: () = assert!(ELECTION_MS.0 + ELECTION_MS.1 >= 10 * HEARTBEAT_MS, "a late heartbeat is no reason for an election");
-/// Log entries between state machine snapshots, and entries kept behind one for followers a little behind.
-const SNAPSHOT_ENTRIES: u64 = 20_000;
-const KEEP_ENTRIES: u64 = 5_000;
 /// Between two looks at whether Raft still runs. Who waits for its figures to change is woken several times a commit.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// A clean stop waits this long for requests under way.
@@ -129,6 +126,7 @@ impl StorageNode {
 
         let cluster = Cluster::new(&options.peers, published.clone());
         let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
+        let entry_sizes = log.sizes();
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;
         let network = Network::new(cluster.clone(), reach.clone(), published.agreed().clone());
         let ahead = network.ahead();
@@ -165,8 +163,14 @@ impl StorageNode {
         let pages = Arc::new(pages);
         let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())));
         let heard = Arc::new(Heard::default());
-        let raft_service =
-            RaftService { raft: raft.clone(), cluster: cluster.clone(), gate: gate.clone(), heard: heard.clone(), arrived: Arc::default() };
+        let raft_service = RaftService {
+            raft: raft.clone(),
+            cluster: cluster.clone(),
+            gate: gate.clone(),
+            heard: heard.clone(),
+            arrived: Arc::default(),
+            space: space.clone(),
+        };
         let locks = LockService::new(replica.clone());
         let changes = Changes::new(replica.clone(), reach.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, shutdown.clone())))
@@ -232,6 +236,7 @@ impl StorageNode {
         let background = [
             task::spawn("watch the members", members::run(watch, shutdown.clone())),
             task::spawn("watch the object store", store_watch::run(store_watch, shutdown.clone())),
+            task::spawn("purge the log", log_purge::run(raft.clone(), entry_sizes, shutdown.clone())),
             task::spawn("seal", run_sealer(sealer.clone(), shutdown.clone())),
             task::spawn("compact", run_compactor(compactor, shutdown.clone())),
             task::spawn("collect", run_collector(collector, shutdown.clone())),
@@ -392,8 +397,9 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
         heartbeat_interval: HEARTBEAT_MS,
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: KEEP_ENTRIES,
+        // `log_purge` says when: Raft would count entries only.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: 60_000,
         enable_pre_vote: Some(true),
         // A node that has less than it had acknowledged says so first, and is allowed it once: see `rejoin_guard`.

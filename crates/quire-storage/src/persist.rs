@@ -12,7 +12,7 @@
 //! A commit writes the ids that it deletes and no more (`g`). When rows are purged, the chunks of the delete set that changed since the
 //! last time are written whole (`h`) and the commits' own records go: neither their number nor the work of one entry grows with the set.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -127,6 +127,19 @@ pub(crate) fn remove_orphans(
         store.write(writes)?;
     }
     Ok(kept)
+}
+
+/// The stored delta rows that the view does not name, as (table, below this row id). A delta loses its oldest rows first.
+pub(crate) fn unnamed_rows(store: &dyn OrderedStore, view: &View) -> Result<BTreeMap<TableId, RowId>, StoreFailure> {
+    let mut unnamed = BTreeMap::new();
+    store.dump(&[Family::Delta], &mut |_, key, _| {
+        let (Some(table), Some(first)) = (key.first_chunk(), key.last_chunk()) else { return };
+        let (table, first) = (TableId(u32::from_be_bytes(*table)), RowId(u64::from_be_bytes(*first)));
+        if view.tables.get(&table).is_none_or(|rows| first < rows.delta.first().map_or(rows.next_row_id, |oldest| oldest.first)) {
+            unnamed.insert(table, RowId(first.0 + 1));
+        }
+    })?;
+    Ok(unnamed)
 }
 
 /// Whether an entry may take segments out of the manifest. Others need not have the view before them kept.

@@ -1,6 +1,6 @@
 //! Room on the disk: new rows are refused while there is still enough of it for everything that was accepted.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,6 +40,11 @@ impl Space {
     /// The same, as `measure` sees it.
     pub(crate) fn by(dir: PathBuf, measure: impl Fn() -> Measured + Send + Sync + 'static) -> Space {
         Space { dir, measure: Box::new(measure), last: Mutex::new(None) }
+    }
+
+    /// The directory whose disk is watched.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Is there room for more? If not, why.

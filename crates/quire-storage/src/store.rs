@@ -6,6 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::channel::mpsc;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, SinkExt, StreamExt, future};
 use rocksdb::{ColumnFamilyDescriptor, DB, Direction, IteratorMode, Options, ReadOptions, WriteBatch};
 use tokio::sync::oneshot;
 
@@ -57,7 +60,8 @@ pub(crate) enum Write {
 const BATCH_HEAD_BYTES: usize = 12;
 
 impl Write {
-    fn bytes(&self) -> usize {
+    /// What it adds to a batch.
+    pub(crate) fn bytes(&self) -> usize {
         let own = match self {
             Write::Put(_, key, value) => key.len() + value.len(),
             Write::Delete(_, key) => key.len(),
@@ -132,6 +136,17 @@ impl From<std::io::Error> for OpenError {
 
 pub(crate) type Pair = (Vec<u8>, Bytes);
 
+/// Consecutive pairs of one family.
+pub(crate) type PairBatch = Result<(Family, Vec<Pair>), StoreFailure>;
+
+/// A batch of a stream is closed after so many bytes: a millisecond's reading.
+const STREAM_BATCH_BYTES: usize = 1 << 20;
+/// When the write-ahead log has so many bytes, the families with writes in its oldest file are flushed. So this bounds the memtables too,
+/// and a node's memory is level after minutes even when a family is written slowly.
+const WRITE_AHEAD_BYTES_MAX: u64 = 64 << 20;
+/// RocksDB's diagnostic log and its manifest begin a new file after so many bytes; by default they grow without end and up to 1 GiB.
+const OWN_FILE_BYTES_MAX: usize = 4 << 20;
+
 /// An ordered key-value store.
 pub(crate) trait OrderedStore: Send + Sync + 'static {
     /// The value of a key.
@@ -152,6 +167,9 @@ pub(crate) trait OrderedStore: Send + Sync + 'static {
 
     /// Every key of some families as of one moment, handed to `visit` in order.
     fn dump(&self, families: &[Family], visit: &mut dyn FnMut(Family, &[u8], &[u8])) -> Result<(), StoreFailure>;
+
+    /// Every pair of some families as of the first poll, read when the caller asks for more. Each family has at least one batch.
+    fn stream(self: Arc<Self>, families: Vec<Family>) -> BoxStream<'static, PairBatch>;
 }
 
 /// RocksDB.
@@ -205,7 +223,9 @@ fn options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    options.set_max_total_wal_size(512 << 20);
+    options.set_max_total_wal_size(WRITE_AHEAD_BYTES_MAX);
+    options.set_max_log_file_size(OWN_FILE_BYTES_MAX);
+    options.set_max_manifest_file_size(OWN_FILE_BYTES_MAX);
     options.set_keep_log_file_num(4);
     // Appends go to a preallocated, recycled file: an fdatasync then writes no metadata, which on ext4 is nearly half of its time.
     options.set_recycle_log_file_num(2);
@@ -285,6 +305,38 @@ impl OrderedStore for RocksStore {
         }
         Ok(())
     }
+
+    fn stream(self: Arc<Self>, families: Vec<Family>) -> BoxStream<'static, PairBatch> {
+        let (mut batches, read) = mpsc::channel(0);
+        // RocksDB's snapshot borrows the database, so a future owns both, and the stream polls that future.
+        let reading = async move {
+            let snapshot = self.db.snapshot();
+            for family in families {
+                let mut pairs = snapshot.iterator_cf(&self.family(family), IteratorMode::Start);
+                let mut is_last = false;
+                while !is_last {
+                    let batch = next_batch(&mut pairs);
+                    is_last = !matches!(batch, Ok((_, bytes)) if bytes >= STREAM_BATCH_BYTES);
+                    if batches.send(batch.map(|(pairs, _)| (family, pairs))).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        };
+        stream::select(read, reading.into_stream().filter_map(|()| future::ready(None))).boxed()
+    }
+}
+
+/// The next pairs for a stream, and their bytes.
+fn next_batch(pairs: &mut rocksdb::DBIteratorWithThreadMode<'_, DB>) -> Result<(Vec<Pair>, usize), StoreFailure> {
+    let (mut batch, mut bytes) = (vec![], 0);
+    while bytes < STREAM_BATCH_BYTES
+        && let Some((key, value)) = pairs.next().transpose()?
+    {
+        bytes += key.len() + value.len();
+        batch.push((key.into_vec(), Bytes::from(value)));
+    }
+    Ok((batch, bytes))
 }
 
 #[cfg(test)]

@@ -35,6 +35,14 @@ pub(crate) fn clear(through: Lsn) -> Write {
     Write::DeleteRange(Family::Archive, key(Lsn(0)), key(Lsn(through.0 + 1)))
 }
 
+/// Removes what is queued after an LSN.
+pub(crate) fn truncate(store: &dyn OrderedStore, last: Lsn) -> Result<(), StoreFailure> {
+    if store.last(Family::Archive)?.is_none_or(|(queued, _)| queued <= key(last)) {
+        return Ok(());
+    }
+    store.write(vec![Write::DeleteRange(Family::Archive, key(Lsn(last.0 + 1)), key(Lsn(u64::MAX)))])
+}
+
 /// The next decisions after an LSN, with their rows, of about so many bytes.
 pub(crate) fn after(store: &dyn OrderedStore, after: Lsn, bytes_max: usize) -> Result<Vec<v1::Decided>, ArchiveError> {
     let mut found: Vec<v1::Decided> = vec![];
@@ -79,16 +87,20 @@ pub(crate) fn waiting(store: &dyn OrderedStore, after: Lsn) -> Result<Option<(Lo
     Ok(Some((LogTime(first.at_us), last.queued_bytes.saturating_sub(first.queued_bytes) + first.encoded_len() as u64)))
 }
 
-/// The delta batches that the queue needs, and the bytes that have gone through it.
-pub(crate) fn rows(store: &dyn OrderedStore) -> Result<(BTreeSet<(TableId, RowId)>, u64), StoreFailure> {
-    let (mut rows, mut queued_bytes) = (BTreeSet::new(), 0);
+/// The delta batches that the queue needs.
+pub(crate) fn rows(store: &dyn OrderedStore) -> Result<BTreeSet<(TableId, RowId)>, StoreFailure> {
+    let mut rows = BTreeSet::new();
     store.dump(&[Family::Archive], &mut |_, _, value| {
         // What cannot be read is a gap when it comes to be archived.
         let Ok(decided) = read(Bytes::copy_from_slice(value)) else { return };
         rows.extend(decided.changes.iter().filter_map(added));
-        queued_bytes = decided.queued_bytes;
     })?;
-    Ok((rows, queued_bytes))
+    Ok(rows)
+}
+
+/// The bytes that have gone through the queue, as its last decision says.
+pub(crate) fn queued_bytes(store: &dyn OrderedStore) -> Result<u64, StoreFailure> {
+    Ok(store.last(Family::Archive)?.and_then(|(_, last)| read(last).ok()).map_or(0, |last| last.queued_bytes))
 }
 
 fn read(value: Bytes) -> Result<v1::Decided, ArchiveError> {

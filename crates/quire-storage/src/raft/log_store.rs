@@ -15,6 +15,7 @@ use quire_kit::{Gathering, clock};
 use super::Group;
 use super::agreed::Agreed;
 use super::codec::{Enveloped, decode, encode};
+use super::log_purge::EntrySizes;
 use super::log_tail::LogTail;
 use crate::store::{Family, OrderedStore, Write};
 
@@ -28,6 +29,7 @@ const READ_BYTES_MAX: usize = 8 << 20;
 pub(crate) struct LogStore {
     store: Arc<dyn OrderedStore>,
     tail: Arc<Mutex<LogTail>>,
+    sizes: Arc<Mutex<EntrySizes>>,
     /// Says how to write.
     agreed: Agreed,
     /// To the thread that fsyncs.
@@ -38,7 +40,18 @@ impl LogStore {
     pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: Agreed) -> Result<LogStore, io::Error> {
         let synced = store.clone();
         let flusher = Gathering::start("log fsync", move |appends| flush(synced.as_ref(), appends))?;
-        Ok(LogStore { store, tail: Arc::default(), agreed, flusher })
+        let mut sizes = EntrySizes::default();
+        store.dump(&[Family::Log], &mut |_, key, entry| {
+            if let Ok(index) = key.try_into() {
+                sizes.push(u64::from_be_bytes(index), entry.len());
+            }
+        })?;
+        Ok(LogStore { store, tail: Arc::default(), sizes: Arc::new(Mutex::new(sizes)), agreed, flusher })
+    }
+
+    /// The sizes of the log's entries, now and later.
+    pub(crate) fn sizes(&self) -> Arc<Mutex<EntrySizes>> {
+        self.sizes.clone()
     }
 
     fn put<T: Enveloped>(&self, key: &[u8], value: &T) -> Result<(), io::Error> {
@@ -148,13 +161,17 @@ impl RaftLogStorage<Group> for LogStore {
             appended.push((entry, bytes.len()));
         }
         self.store.write(writes)?;
-        appended.into_iter().for_each(|(entry, bytes)| self.tail.lock().push(entry, bytes));
+        for (entry, bytes) in appended {
+            self.sizes.lock().push(entry.index(), bytes);
+            self.tail.lock().push(entry, bytes);
+        }
         if self.flusher.give(callback) { Ok(()) } else { Err(io::Error::other("the fsync thread has ended")) }
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<Group>>) -> Result<(), io::Error> {
         let start = last_log_id.map_or(0, |id| id.index + 1);
         self.tail.lock().clear();
+        self.sizes.lock().truncate(start);
         self.store.write(vec![Write::DeleteRange(Family::Log, index_key(start), index_key(u64::MAX))])?;
         let store = self.store.clone();
         quire_kit::task::blocking(move || store.sync()).await?;
@@ -167,6 +184,7 @@ impl RaftLogStorage<Group> for LogStore {
             Write::DeleteRange(Family::Log, index_key(0), index_key(log_id.index + 1)),
         ];
         self.tail.lock().clear();
+        self.sizes.lock().purge(log_id.index);
         self.store.write(writes)?;
         Ok(())
     }

@@ -24,11 +24,13 @@ pub(crate) mod codec;
 mod commit_notices;
 pub(crate) mod envelope;
 pub(crate) mod large_entries;
+pub(crate) mod log_purge;
 pub(crate) mod log_store;
 mod log_tail;
 pub(crate) mod network;
 pub(crate) mod peer_connections;
 mod runtime;
+pub(crate) mod snapshot;
 pub(crate) mod state_machine;
 mod watch;
 

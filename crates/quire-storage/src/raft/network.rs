@@ -1,14 +1,17 @@
 //! Raft's messages over gRPC.
 
 use std::future::Future;
+use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::BasicNode;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
@@ -20,6 +23,8 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use quire_kit::clock;
 use quire_proto::v1;
 use quire_proto::v1::raft_client::RaftClient;
+use quire_proto::v1::snapshot_part::Part;
+use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::Group;
@@ -30,6 +35,7 @@ use super::commit_notices;
 use super::large_entries::{Ahead, carried, carried_mut};
 use super::peer_connections::{Line, Reach};
 use super::runtime::CALL_MAX;
+use super::snapshot::SnapshotBytes;
 
 /// Parts of a snapshot transfer.
 const PART_BYTES: usize = 1 << 20;
@@ -107,7 +113,7 @@ enum Call {
 
 impl Peer {
     fn client(&self) -> Result<RaftClient<Line>, Unreachable<Group>> {
-        let bad = || Unreachable::new(&std::io::Error::other(format!("{} is no address", self.address)));
+        let bad = || Unreachable::new(&io::Error::other(format!("{} is no address", self.address)));
         self.client.clone().ok_or_else(bad)
     }
 
@@ -222,7 +228,7 @@ fn append_deadline(request: &AppendEntriesRequest<Group>) -> Duration {
 }
 
 impl RaftNetworkV2<Group> for Peer {
-    type SnapshotData = Bytes;
+    type SnapshotData = SnapshotBytes;
 
     async fn append_entries(
         &mut self,
@@ -268,27 +274,76 @@ impl RaftNetworkV2<Group> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Group>,
-        snapshot: SnapshotOf<Group, Bytes>,
+        snapshot: SnapshotOf<Group, SnapshotBytes>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Group>, StreamingError<Group>> {
         let header = encode(self.agreed.form(), &(vote, snapshot.meta)).map_err(|e| NetworkError::new(&e))?;
         let header = self.cluster.message(self.node, header);
-        let header = v1::snapshot_part::Part::Header(header);
-        let bytes = snapshot.snapshot;
-        let deadline = option.hard_ttl().max(transfer_deadline(bytes.len()));
-        let parts = (0..bytes.len()).step_by(PART_BYTES).map(move |at| bytes.slice(at..(at + PART_BYTES).min(bytes.len())));
-        let parts = std::iter::once(header).chain(parts.map(v1::snapshot_part::Part::Data));
-        let mut request = tonic::Request::new(futures::stream::iter(parts.map(|part| v1::SnapshotPart { part: Some(part) })));
-        request.set_timeout(deadline);
+        let (parts, taken) = mpsc::channel(1);
+        let patience = option.hard_ttl();
+        // The store is read here and not by the connection, which may outlive this call.
+        let failed = async move {
+            match send_snapshot(&parts, header, snapshot.snapshot, patience).await {
+                Ok(bytes) => {
+                    clock::sleep(patience.max(transfer_deadline(bytes))).await;
+                    io::Error::other("the snapshot was not installed in time")
+                }
+                Err(error) => error,
+            }
+        };
         let mut client = self.client()?;
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            answer = client.install_snapshot(request) => {
+            answer = client.install_snapshot(SnapshotRequest(Some(taken))) => {
                 let answer = answer.map_err(|status| Unreachable::new(&status))?;
                 Ok(decode(&answer.into_inner().payload).map_err(|e| NetworkError::new(&e))?)
             }
+            error = failed => Err(Unreachable::new(&error).into()),
         }
+    }
+}
+
+/// Cuts a snapshot into parts, each of which the connection must take within `patience`. Returns the bytes sent.
+async fn send_snapshot(
+    parts: &mpsc::Sender<v1::SnapshotPart>,
+    header: v1::RaftMessage,
+    mut snapshot: SnapshotBytes,
+    patience: Duration,
+) -> io::Result<usize> {
+    let send = |part: Part, continues: bool| async move {
+        match clock::timeout(patience, parts.send(v1::SnapshotPart { part: Some(part), continues })).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(io::Error::other("the node takes no more of the snapshot")),
+        }
+    };
+    send(Part::Header(header), true).await?;
+    let (mut unsent, mut bytes) = (BytesMut::new(), 0);
+    while let Some(piece) = snapshot.try_next().await? {
+        bytes += piece.len();
+        unsent.extend_from_slice(&piece);
+        while unsent.len() > PART_BYTES {
+            send(Part::Data(unsent.split_to(PART_BYTES).freeze()), true).await?;
+        }
+    }
+    send(Part::Data(unsent.freeze()), false).await?;
+    Ok(bytes)
+}
+
+/// The parts up to the last one. If the sender gives up earlier, an empty part ends the request: receivers of every version refuse that,
+/// where those that do not know `continues` would install half a snapshot.
+struct SnapshotRequest(Option<mpsc::Receiver<v1::SnapshotPart>>);
+
+impl Stream for SnapshotRequest {
+    type Item = v1::SnapshotPart;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<v1::SnapshotPart>> {
+        let Some(parts) = &mut self.0 else { return Poll::Ready(None) };
+        let part = ready!(parts.poll_recv(context)).unwrap_or_default();
+        if !part.continues {
+            self.0 = None;
+        }
+        Poll::Ready(Some(part))
     }
 }

@@ -5,23 +5,24 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::entry::{EntryPayload, RaftEntry};
 use openraft::impls::BasicNode;
-use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta};
+use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{Membership, OptionalSend, RaftSnapshotBuilder};
-use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
+use quire_kit::task;
 use quire_log::{Level, State};
 use quire_proto::{Malformed, decode_entry, v1};
 use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId};
 use serde::{Deserialize, Serialize};
 
 use super::agreed::Terms;
-use super::codec::{Enveloped, Form, decode, encode, from_message_pack, to_message_pack};
+use super::codec::{Enveloped, Form, decode, encode};
 use super::envelope::{stored_members, to_stored_members};
+use super::snapshot::{Builder, Reader, SnapshotBytes};
 use super::{Group, Horizon, Proposal, Reply};
 use crate::archive::queue;
 use crate::known_members::KnownGroup;
@@ -34,9 +35,8 @@ use crate::store::{self, Family, OrderedStore, Write};
 pub(crate) const APPLIED: &[u8] = b"applied";
 /// Entries that are applied and written down as one, when so many are there.
 const APPLIED_TOGETHER_MAX: usize = 64;
-
-/// What a state machine's snapshot holds: not the log, which each node has of its own.
-const SNAPSHOT_FAMILIES: [Family; 3] = [Family::State, Family::Delta, Family::Archive];
+/// Bytes of a snapshot's delta rows and archive queue that are written at once.
+const INSTALLED_TOGETHER_BYTES: usize = 8 << 20;
 
 /// How far the state machine has come; written in the same batch as what the entries did.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -153,8 +153,6 @@ pub(crate) struct StateMachine {
     index: persist::Index,
     applied: Applied,
     published: Arc<Published>,
-    /// The last snapshot made or received, for followers that are too far behind.
-    snapshot: Arc<Mutex<Option<SnapshotOf<Group, Bytes>>>>,
     /// Delta rows that no new snapshot names, oldest first.
     retired: VecDeque<RetiredRows>,
     /// Such delta rows stay readable for so long, for statements and transactions on older snapshots.
@@ -195,14 +193,14 @@ impl StateMachine {
         state.raise(applied.level);
         index.raise(applied.level);
         published.reset(state.view().clone(), applied.log_name.clone());
-        let (queued, queued_bytes) = queue::rows(store.as_ref())?;
+        // A node that ended while it installed a snapshot has a part of that snapshot's queue.
+        queue::truncate(store.as_ref(), state.view().lsn)?;
+        let (queued, queued_bytes) = (queue::rows(store.as_ref())?, queue::queued_bytes(store.as_ref())?);
         let kept = persist::remove_orphans(store.as_ref(), state.view(), &queued)?;
         let (since, lsn) = (clock::now(), state.view().lsn);
         retired_segments.begin_again(lsn, persist::removed_segments::load(store.as_ref())?);
         let retired = kept.into_iter().map(|(table, row)| RetiredRows { since, lsn, table, below: RowId(row.0 + 1) }).collect();
-        let snapshot = Arc::default();
-        let machine =
-            StateMachine { store, state, index, applied, published, snapshot, retired, retention, retired_segments, queued_bytes };
+        let machine = StateMachine { store, state, index, applied, published, retired, retention, retired_segments, queued_bytes };
         machine.agree();
         machine.published.belong(machine.applied.members());
         Ok(machine)
@@ -383,6 +381,33 @@ impl StateMachine {
         }
         Ok(())
     }
+
+    /// Replaces the stored state by a snapshot's, durably.
+    ///
+    /// Delta rows and the archive's queue can be far larger than memory, so they are written ahead in small batches. That is safe: a key of
+    /// theirs means the same on every replica, and [`StateMachine::load`] removes those that the state does not reach.
+    async fn write_snapshot(store: Arc<dyn OrderedStore>, mut snapshot: Reader, applied: &Applied) -> Result<(), io::Error> {
+        let mut last = vec![Write::DeleteRange(Family::State, vec![], vec![0xff; 64])];
+        let (mut ahead, mut ahead_bytes) = (vec![], 0);
+        while let Some((family, (key, value))) = snapshot.next_pair().await? {
+            let write = Write::Put(family, key, value);
+            if family == Family::State {
+                last.push(write);
+                continue;
+            }
+            ahead_bytes += write.bytes();
+            ahead.push(write);
+            if ahead_bytes >= INSTALLED_TOGETHER_BYTES {
+                let (store, writes) = (store.clone(), std::mem::take(&mut ahead));
+                task::blocking(move || store.write(writes)).await?;
+                ahead_bytes = 0;
+            }
+        }
+        last.append(&mut ahead);
+        last.push(queue::clear(applied.archived));
+        last.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(Form::at(applied.level), applied)?));
+        Ok(task::blocking(move || store.write(last).and_then(|()| store.sync())).await?)
+    }
 }
 
 /// An entry that this version cannot read. Others can: whoever went on without it would differ from them.
@@ -398,7 +423,7 @@ struct Decided {
 }
 
 impl RaftStateMachine<Group> for StateMachine {
-    type SnapshotData = Bytes;
+    type SnapshotData = SnapshotBytes;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogIdOf<Group>>, StoredMembershipOf<Group>), io::Error> {
@@ -464,125 +489,40 @@ impl RaftStateMachine<Group> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { store: self.store.clone(), keep: self.snapshot.clone() }
+        Builder(self.store.clone())
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Group>, snapshot: Bytes) -> Result<(), io::Error> {
-        let (head, pairs) = unpack(snapshot.clone())?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Group>, snapshot: SnapshotBytes) -> Result<(), io::Error> {
+        let (head, snapshot) = Reader::begin(snapshot).await?;
         let applied = Applied { last: meta.last_log_id, membership: meta.last_membership.clone(), ..head };
         if let Err(reason) = applied.check_level() {
             tracing::error!(reason, page = "docs/operating/newer-entry.md", "this node stops: it cannot take the group's state");
             self.published.end(format!("cannot take the group's state: {reason}"));
             return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
         }
-        let mut writes: Vec<Write> = SNAPSHOT_FAMILIES.iter().map(|f| Write::DeleteRange(*f, vec![], vec![0xff; 64])).collect();
-        writes.extend(pairs.into_iter().map(|(family, key, value)| Write::Put(family, key, value)));
-        writes.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(Form::at(applied.level), &applied)?));
-        self.store.write(writes)?;
-        let store = self.store.clone();
-        quire_kit::task::blocking(move || store.sync()).await?;
+        StateMachine::write_snapshot(self.store.clone(), snapshot, &applied).await?;
         self.applied = applied;
         (self.state, self.index) = persist::load(self.store.as_ref()).map_err(io::Error::other)?;
         self.state.raise(self.applied.level);
         self.index.raise(self.applied.level);
-        self.queued_bytes = queue::rows(self.store.as_ref()).map_err(io::Error::other)?.1;
+        self.queued_bytes = queue::queued_bytes(self.store.as_ref())?;
+        let (store, view) = (self.store.clone(), self.state.view().clone());
+        let (since, lsn) = (clock::now(), view.lsn);
+        let retired = task::blocking(move || persist::unnamed_rows(store.as_ref(), &view)).await?;
+        self.retired = retired.into_iter().map(|(table, below)| RetiredRows { since, lsn, table, below }).collect();
         self.agree();
         // What left the manifest between the two states was not seen.
         let left = persist::removed_segments::load(self.store.as_ref()).map_err(io::Error::other)?;
         self.retired_segments.begin_again(self.state.view().lsn, left);
         self.published.reset(self.state.view().clone(), self.applied.log_name.clone());
         self.published.belong(self.applied.members());
-        *self.snapshot.lock() = Some(Snapshot { meta: meta.clone(), snapshot });
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Group, Bytes>>, io::Error> {
-        let kept = self.snapshot.lock().clone();
-        match kept {
-            Some(snapshot) => Ok(Some(snapshot)),
-            // None since the start, though the log may have been cut before it.
-            None if self.applied.last.is_some() => self.get_snapshot_builder().await.build_snapshot().await.map(Some),
-            None => Ok(None),
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Group, SnapshotBytes>>, io::Error> {
+        if self.applied.last.is_none() {
+            return Ok(None);
         }
+        self.get_snapshot_builder().await.build_snapshot().await.map(Some)
     }
-}
-
-/// Makes snapshots from a consistent view of the store, while entries go on being applied.
-pub(crate) struct Builder {
-    store: Arc<dyn OrderedStore>,
-    keep: Arc<Mutex<Option<SnapshotOf<Group, Bytes>>>>,
-}
-
-impl RaftSnapshotBuilder<Group> for Builder {
-    type SnapshotData = Bytes;
-
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Group, Bytes>, io::Error> {
-        let store = self.store.clone();
-        let (applied, bytes) = quire_kit::task::blocking(move || pack(store.as_ref())).await?;
-        let meta = SnapshotMeta { last_log_id: applied.last, last_membership: applied.membership };
-        let snapshot = Snapshot { meta, snapshot: bytes };
-        *self.keep.lock() = Some(snapshot.clone());
-        Ok(snapshot)
-    }
-}
-
-/// Length-prefixed: how far it has come (at level 1 only the log's name), then family, key and value of every pair.
-fn pack(store: &dyn OrderedStore) -> Result<(Applied, Bytes), io::Error> {
-    let mut applied = None;
-    let mut pairs = BytesMut::new();
-    let mut families = SNAPSHOT_FAMILIES.to_vec();
-    families.push(Family::Meta);
-    store.dump(&families, &mut |family, key, value| match family {
-        Family::Meta if key == APPLIED => applied = Some(Bytes::copy_from_slice(value)),
-        Family::Meta | Family::Log => {}
-        Family::State | Family::Delta | Family::Archive => {
-            pairs.put_u8(SNAPSHOT_FAMILIES.iter().position(|of| *of == family).unwrap_or_default() as u8);
-            put_bytes(&mut pairs, key);
-            put_bytes(&mut pairs, value);
-        }
-    })?;
-    let applied: Applied = applied.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
-    let mut out = BytesMut::with_capacity(pairs.len() + 64);
-    let head = match Form::at(applied.level) {
-        Form::MessagePack => to_message_pack(&applied.log_name)?,
-        form @ Form::Envelope => encode(form, &applied)?,
-    };
-    put_bytes(&mut out, &head);
-    out.extend_from_slice(&pairs);
-    Ok((applied, out.freeze()))
-}
-
-type Unpacked = (Applied, Vec<(Family, Vec<u8>, Bytes)>);
-
-fn unpack(mut bytes: Bytes) -> Result<Unpacked, io::Error> {
-    let head = take_bytes(&mut bytes)?;
-    let head = match Form::of(&head)? {
-        Form::MessagePack => Applied { log_name: from_message_pack(&head)?, ..Applied::default() },
-        Form::Envelope => decode(&head)?,
-    };
-    let mut pairs = vec![];
-    while bytes.has_remaining() {
-        let family = SNAPSHOT_FAMILIES.get(usize::from(bytes.get_u8())).copied();
-        let family = family.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a state machine snapshot with unknown keys"))?;
-        let key = take_bytes(&mut bytes)?.to_vec();
-        pairs.push((family, key, take_bytes(&mut bytes)?));
-    }
-    Ok((head, pairs))
-}
-
-fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
-    out.put_u64(bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
-fn take_bytes(bytes: &mut Bytes) -> Result<Bytes, io::Error> {
-    let short = || io::Error::new(io::ErrorKind::InvalidData, "a state machine snapshot ends too early");
-    if bytes.remaining() < 8 {
-        return Err(short());
-    }
-    let length = bytes.get_u64() as usize;
-    if bytes.remaining() < length {
-        return Err(short());
-    }
-    Ok(bytes.split_to(length))
 }

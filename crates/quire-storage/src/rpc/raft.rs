@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::Snapshot;
 use quire_proto::v1;
@@ -17,10 +17,12 @@ use crate::raft::follower_lag::Heard;
 use crate::raft::large_entries::{Arrived, carried_mut};
 use crate::raft::network::MESSAGE_BYTES_MAX;
 use crate::raft::rejoin_guard::Gate;
+use crate::raft::snapshot::Spool;
 use crate::raft::{Group, Raft};
+use crate::space::Space;
 
-/// A state machine larger than this is refused: manifests and deltas of some hundred million rows are well below it.
-const SNAPSHOT_BYTES_MAX: usize = 4 << 30;
+/// A snapshot up to this size is taken on a full disk too, out of its reserve. A larger one could leave no room for the log.
+const SNAPSHOT_BYTES_IN_RESERVE: u64 = 16 << 20;
 
 /// Hands messages of this group to openraft.
 #[derive(Clone)]
@@ -32,6 +34,8 @@ pub(crate) struct RaftService {
     pub(crate) heard: Arc<Heard>,
     /// What it has sent ahead.
     pub(crate) arrived: Arc<Arrived>,
+    /// The disk on which a snapshot is spooled.
+    pub(crate) space: Arc<Space>,
 }
 
 impl RaftService {
@@ -125,22 +129,28 @@ impl v1::raft_server::Raft for RaftService {
     async fn install_snapshot(&self, request: Request<Streaming<v1::SnapshotPart>>) -> Result<Response<v1::RaftMessage>, Status> {
         let mut parts = request.into_inner();
         let mut header: Option<(SnapshotHead, Form)> = None;
-        let mut data = BytesMut::new();
+        let unwritable = |error: std::io::Error| Status::resource_exhausted(format!("cannot spool the snapshot: {error}"));
+        let mut spool = Spool::create(self.space.dir()).map_err(unwritable)?;
+        let mut continues = false;
         while let Some(part) = parts.message().await? {
+            continues = part.continues;
             match (part.part, &header) {
                 (Some(v1::snapshot_part::Part::Header(message)), None) => header = Some(self.open(message)?),
                 (Some(v1::snapshot_part::Part::Data(bytes)), Some(_)) => {
-                    if data.len() + bytes.len() > SNAPSHOT_BYTES_MAX {
-                        return Err(Status::out_of_range("the snapshot is too large"));
+                    if spool.length() > SNAPSHOT_BYTES_IN_RESERVE {
+                        self.space.check().map_err(Status::resource_exhausted)?;
                     }
-                    data.extend_from_slice(&bytes);
+                    spool.append(bytes).await.map_err(unwritable)?;
                 }
                 _ => return Err(Status::invalid_argument("a snapshot is one header, then data")),
             }
         }
+        if continues {
+            return Err(Status::aborted("the snapshot was cut off"));
+        }
         let ((vote, meta), form) = header.ok_or_else(|| Status::invalid_argument("a snapshot without header"))?;
         self.gate.admit_entries(vote.leader_id.term)?;
-        let snapshot: Bytes = data.freeze();
+        let snapshot = spool.into_bytes();
         let answer = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(stopped)?;
         self.close(&answer, form)
     }

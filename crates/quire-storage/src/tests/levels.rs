@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
+use futures::StreamExt;
 use openraft::entry::{EntryPayload, RaftEntry};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::AppendEntriesRequest;
@@ -131,6 +132,40 @@ async fn a_snapshot_brings_level_time_and_name() {
         assert_eq!((to.published.log_name().as_deref(), to.published.agreed().level()), (Some("kept"), Level(level)));
         assert_eq!(to.published.agreed().terms().at == ahead, level == 2);
     }
+}
+
+/// The receiver has rows and a queue of its own, and is killed in the middle of a first attempt.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_was_installed_in_part_leaves_the_state_as_it_was() {
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (mut from, mut to) = (Machine::open(from.path()), Machine::open(to.path()));
+    let timed = |commit| Proposal::Timed { at: LogTime(1), entries: vec![encoded(commit)] };
+    let large = |txn| {
+        let write = TableWrite { table: TABLE, version: 1, rows: vec![txn as u8; 3 << 20].into(), row_count: 1, ..TableWrite::default() };
+        timed(Commit { snapshot: Lsn(1), catalog: vec![], writes: vec![write], ..create(txn) })
+    };
+    let entries: Vec<_> = [raise(Level::NEWEST.0), timed(create(1))].into_iter().chain((2..9).map(large)).collect();
+    to.apply(entries[..3].to_vec()).await.unwrap();
+    from.apply(entries).await.unwrap();
+    let pairs = |machine: &Machine| {
+        let mut pairs = vec![];
+        let mut add = |family, key: &[u8], value: &[u8]| pairs.push((family, key.to_vec(), quire_types::page_checksum(value)));
+        machine.store.dump(&[Family::State, Family::Delta, Family::Archive], &mut add).unwrap();
+        pairs
+    };
+    let before = pairs(&to);
+
+    let snapshot = from.machine.get_current_snapshot().await.unwrap().unwrap();
+    let broken = snapshot.snapshot.chain(futures::stream::iter([Err(std::io::Error::other("killed"))])).boxed();
+    to.machine.install_snapshot(&snapshot.meta, broken).await.unwrap_err();
+    assert!(pairs(&to).len() > before.len(), "rows are written as they are read");
+    to.restart();
+    assert_eq!(pairs(&to), before);
+
+    let (snapshot, sent) = (from.machine.get_current_snapshot().await.unwrap().unwrap(), pairs(&from));
+    from.apply(vec![large(9)]).await.unwrap();
+    to.machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
+    assert_eq!((pairs(&to), to.published.view().lsn), (sent, Lsn(8)), "as of when the snapshot was asked for");
 }
 
 /// A leader of a later version, to whom this node's level is news.
