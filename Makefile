@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos upgrade sim random-queries clients fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos upgrade sim random-queries clients fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -153,15 +153,18 @@ bench-start: setup release ## how soon a compute node answers after exec, with T
 bench-links: setup release ## a block of 43 MB and a DELETE of 5 million rows over slow links between storage nodes, while others commit
 	@scripts/bench.sh $(BIN) links
 
+bench-steady: setup-tests release ## MINUTES=30 of updates: are memory and disk of the nodes level? Then their archive is restored and read through a slow proxy
+	@scripts/bench.sh $(BIN) steady
+
 bench-documents: setup-tests release ## a filter and a sum over keys of ROWS=10000000 JSON documents, in turn on Quire, PostgreSQL with indexes and DuckDB
 	@scripts/bench.sh $(BIN) documents
 
 bench-floors: setup release ## where the costliest queries of TPC-H (SCALE=1) spend their time, and their floor: bytes over memory's rate; URL= for a running server
 	@scripts/bench.sh $(BIN) floors
 
-bench-tpch-tests: ## tests of the parts of these six, and of benches/layers.py, in two seconds
+bench-tpch-tests: ## tests of the parts of these measurements, and of benches/layers.py, in two seconds
 	@cd benches && PYTHONDONTWRITEBYTECODE=1 python3 -m unittest -b test_layers
-	@for part in tpch cold delta floors statements links; do PYTHONDONTWRITEBYTECODE=1 python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done
+	@for part in tpch cold delta floors statements links steady; do PYTHONDONTWRITEBYTECODE=1 python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done
 
 bench-commits: setup release ## only commits
 	@scripts/bench.sh $(BIN) quick --only commits

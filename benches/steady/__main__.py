@@ -1,0 +1,248 @@
+"""Steady updates against real processes, then their archive behind a slow proxy: `make bench-steady`.
+
+The two parts can run apart: `--only load --data DIR` now, `--only archive --data DIR` later.
+"""
+
+import argparse
+import dataclasses
+import json
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import time
+from typing import Any
+
+import harness
+import postgres
+import s3
+from cluster import STORAGE_NODES, Cluster, Process, Unfit, free_ports, page, running
+from machine import machine
+from tpch import memory
+
+from .level import MIB, Series, disk_bytes
+
+PROXY = pathlib.Path(__file__).parents[1] / "cold/slow_proxy.py"
+STORE = "s3://quire/steady"
+# What the load leaves for the second part, in the folder of the data.
+LOADED = "loaded.json"
+
+ROWS = 100_000
+CLIENTS = 8
+TABLE = f"""CREATE TABLE counters (id int PRIMARY KEY, n bigint, filler text);
+INSERT INTO counters SELECT i, 0, md5(i::text) FROM generate_series(1, {ROWS}) g(i)"""
+UPDATE = f"\\set id random(1, {ROWS})\nUPDATE counters SET n = n + 1 WHERE id = :id;\n"
+SUM = "SELECT sum(n) FROM counters"
+
+SAMPLE_SECONDS = 2.0
+# The smallest that a page cache can be.
+CACHE_BYTES = 128 * MIB
+# So many times are noted, and the last ones are read later. In 30 minutes they are a minute apart, so that one of those
+# is shortly before a checkpoint, where most has to be read.
+POINTS_NOTED = 30
+POINTS_READ = 5
+RESTORE_SECONDS_MAX = 30.0
+AS_OF_SECONDS_MAX = 10.0
+COMMAND_SECONDS_MAX = 600.0
+
+Record = dict[str, Any]
+
+
+def arguments() -> argparse.Namespace:
+    parser = harness.parser("steady", __doc__, out="reports/bench")
+    harness.option(parser, "minutes", 30.0, type=float, help="of updates")
+    harness.option(parser, "rate", 1000, type=int, help="updates a second, each a commit")
+    harness.option(parser, "latency-ms", 20.0, type=float, help="added to each request when the archive is read")
+    harness.option(parser, "only", None, choices=["load", "archive"], help="one of the two parts; needs --data")
+    harness.option(parser, "data", None, type=pathlib.Path, help="a folder for bucket and nodes, which is kept")
+    args = parser.parse_args()
+    if args.only and not args.data:
+        parser.error("--only needs --data")
+    return args
+
+
+def output(*command: object, env: dict[str, str] | None = None) -> str:
+    """What a command prints that must succeed."""
+    words = [str(word) for word in command]
+    done = subprocess.run(
+        words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX, env=env, check=False
+    )
+    if done.returncode:
+        raise Unfit(f"{' '.join(words)} ended with status {done.returncode}:\n{done.stderr}")
+    return done.stdout.strip()
+
+
+def psql(cluster: Cluster, *statements: str) -> str:
+    commands = [word for statement in statements for word in ("-c", statement)]
+    return output(postgres.programs("psql") / "psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", cluster.url, *commands)
+
+
+def start_store(server: Process, port: int) -> None:
+    server.start()
+    deadline = time.monotonic() + COMMAND_SECONDS_MAX
+    while "running and ready to use" not in server.log.read_text(errors="replace"):
+        if not server.runs() or time.monotonic() > deadline:
+            raise Unfit(f"the S3 server does not get ready:\n{server.last_words()}")
+        time.sleep(0.1)
+    server.wait_for(f"http://127.0.0.1:{port}/quire", any_answer=True)
+
+
+def sizes(cluster: Cluster) -> dict[str, int]:
+    """What each node takes now."""
+    found = {}
+    for name, pid in cluster.pids.items():
+        if "RssAnon" not in (status := memory.fields(pid)):
+            raise Unfit(f"{name} has ended")
+        found[f"{name} memory"] = status["RssAnon"]
+    for node in STORAGE_NODES:
+        found[f"storage {node} disk"] = disk_bytes(cluster.data_dir(node) / "log")
+        found[f"storage {node} page cache"] = disk_bytes(cluster.data_dir(node) / "pages")
+    return found | {"compute page cache": disk_bytes(cluster.cache_dir(0))}
+
+
+def point(cluster: Cluster) -> Record:
+    """A time, and between which numbers the updates were then."""
+    least, at, most = psql(cluster, SUM, "SELECT clock_timestamp()", SUM).splitlines()
+    # A commit has its time before it can be seen: at most one of each client is on its way.
+    return {"at": at, "least": int(least), "most": int(most) + CLIENTS}
+
+
+def update(args: argparse.Namespace, cluster: Cluster) -> Record:
+    """Runs the updates, and samples the nodes meanwhile."""
+    script, seconds = args.data / "update.sql", round(60 * args.minutes)
+    script.write_text(UPDATE)
+    command = [postgres.programs("pgbench") / "pgbench", "-n", "-f", script, "-M", "prepared", "-c", CLIENTS]
+    command += ["-R", args.rate, "-T", seconds, "-P", 60, "--max-tries=100", cluster.url]
+    pgbench = Process("pgbench", args.logs / "pgbench.log", command)
+    samples: list[dict[str, int]] = []
+    points: list[Record] = []
+    with running(pgbench):
+        pgbench.start()
+        began = time.monotonic()
+        while pgbench.runs():
+            samples.append(sizes(cluster))
+            if len(points) + 1 < POINTS_NOTED * min(1.0, (time.monotonic() - began) / seconds):
+                points.append(point(cluster))
+            time.sleep(max(0.0, began + len(samples) * SAMPLE_SECONDS - time.monotonic()))
+        failed = pgbench.child is None or pgbench.child.returncode != 0
+    processed = re.search(r"actually processed: (\d+)", pgbench.log.read_text())
+    if failed or not processed:
+        raise Unfit(f"pgbench failed:\n{pgbench.last_words()}")
+    points.append(point(cluster))
+    if points[-1]["least"] != int(processed[1]):
+        raise Unfit(f"{processed[1]} updates were acknowledged, and the table has {points[-1]['least']}")
+    series = [
+        Series(name, [sample[name] for sample in samples], CACHE_BYTES if name.endswith("cache") else None)
+        for name in samples[0]
+    ]
+    shown = [dataclasses.asdict(one) for one in series]
+    return {"seconds": seconds, "commits": int(processed[1]), "points": points[-POINTS_READ:], "series": shown}
+
+
+def archived(args: argparse.Namespace, cluster: Cluster) -> Record:
+    """The leader's status, once the archive has all that was committed."""
+    deadline = time.monotonic() + COMMAND_SECONDS_MAX
+    while time.monotonic() < deadline:
+        said = output(args.quire, "admin", "status", "--format", "json", "--storage", cluster.storage_addresses)
+        for status in (node["status"] for node in json.loads(said)["nodes"] if node["role"] == "leader"):
+            if status["archived_lsn"] == status["applied_lsn"]:
+                return dict(status)
+        time.sleep(0.2)
+    raise Unfit("the archive stays behind")
+
+
+def load(args: argparse.Namespace) -> None:
+    if (args.data / "s3").exists():
+        raise Unfit(f"{args.data} has a bucket already")
+    port = free_ports(1)
+    server = s3.server(port, args.data / "s3", args.logs / "s3.log")
+    cluster = Cluster(args.quire, args.data, args.logs, STORE, s3.environment(f"http://127.0.0.1:{port}"))
+    cluster.compute.command += ["--cache-disk", str(CACHE_BYTES)]
+    with running(server, cluster):
+        start_store(server, port)
+        cluster.start("--cache-disk", str(CACHE_BYTES))
+        psql(cluster, TABLE)
+        found = update(args, cluster)
+        status = archived(args, cluster)
+    found |= {"log": status["log_id"], "lsn": status["archived_lsn"], "port": cluster.port}
+    (args.data / LOADED).write_text(json.dumps(found))
+
+
+def as_of(cluster: Cluster, wanted: Record) -> float:
+    """Seconds of the first read of an earlier point."""
+    began = time.monotonic()
+    found = int(psql(cluster, f"SET quire.as_of = '{wanted['at']}'", SUM))
+    if not wanted["least"] <= found <= wanted["most"]:
+        raise Unfit(f"{found} updates as of {wanted}")
+    return time.monotonic() - began
+
+
+def restore(args: argparse.Namespace, loaded: Record, env: dict[str, str]) -> float:
+    """Seconds of a restore of everything."""
+    into = args.data / "restored"
+    shutil.rmtree(into, ignore_errors=True)
+    began = time.monotonic()
+    said = output(args.quire, "restore", "--from", STORE, "--data-dir", into, "--log-name", loaded["log"], env=env)
+    seconds = time.monotonic() - began
+    reached = re.search(r"LSN (\d+)", said)
+    if not reached or int(reached[1]) < loaded["lsn"]:
+        raise Unfit(f"LSN {loaded['lsn']} was archived, and the restore says: {said}")
+    return seconds
+
+
+def read_archive(args: argparse.Namespace, loaded: Record) -> Record:
+    port = free_ports(3)
+    server = s3.server(port, args.data / "s3", args.logs / "s3-again.log")
+    command = [sys.executable, PROXY, "--port", port + 1, "--to", port, "--control", port + 2]
+    proxy = Process("proxy", args.logs / "proxy.log", [*command, "--latency-ms", args.latency_ms])
+    env, logs = s3.environment(f"http://127.0.0.1:{port + 1}"), args.logs / "again"
+    logs.mkdir(exist_ok=True)
+    cluster = Cluster(args.quire, args.data, logs, STORE, env)
+    # The log knows its members by their addresses.
+    cluster.port = loaded["port"]
+    cluster.compute.command = cluster.compute_command(0)
+    cluster.empty_caches()
+    with running(server, proxy, cluster):
+        start_store(server, port)
+        proxy.start()
+        proxy.wait_for(f"http://127.0.0.1:{port + 2}/reset")
+        restored = restore(args, loaded, env)
+        requests = json.loads(page(f"http://127.0.0.1:{port + 2}/stats"))["requests"]
+        # However long ago the load was, its points are not given up.
+        cluster.start("--history", "365d")
+        points = [as_of(cluster, wanted) for wanted in loaded["points"]]
+    return {"restore_seconds": restored, "restore_requests": requests, "as_of_seconds": points}
+
+
+def measured(args: argparse.Namespace) -> Record:
+    args.data = (args.data or args.work).resolve()
+    args.data.mkdir(parents=True, exist_ok=True)
+    harness.bind(args.threads)
+    if args.only != "archive":
+        load(args)
+    if not (args.data / LOADED).exists():
+        raise Unfit(f"{args.data} has no finished load")
+    loaded: Record = json.loads((args.data / LOADED).read_text())
+    return {"machine": machine()} | loaded | ({} if args.only == "load" else read_archive(args, loaded))
+
+
+def main() -> int:
+    args = arguments()
+    record = harness.conduct("steady", args, measured, subprocess.TimeoutExpired)
+    (args.out / "steady.json").write_text(json.dumps(record) + "\n")
+    series = [Series(**one) for one in record["series"]]
+    print(f"{record['commits']} commits in {record['seconds']} s; peaks of each third of that time, in MiB:")
+    print("\n".join(one.line() for one in series))
+    missed = any(one.verdict() == "GROWS" for one in series)
+    if "restore_seconds" in record:
+        restored, points = record["restore_seconds"], record["as_of_seconds"]
+        print(f"restore: {restored:.1f} s (at most {RESTORE_SECONDS_MAX:.0f}), requests: {record['restore_requests']}")
+        print(f"as_of: {', '.join(f'{seconds:.1f}' for seconds in points)} s (at most {AS_OF_SECONDS_MAX:.0f})")
+        missed |= restored > RESTORE_SECONDS_MAX or max(points) > AS_OF_SECONDS_MAX
+    print(f"samples: {args.out / 'steady.json'}")
+    return 1 if missed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
