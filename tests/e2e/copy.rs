@@ -100,6 +100,27 @@ async fn a_key_twice_in_one_big_copy_is_named_and_nothing_stays() -> Result<()> 
 }
 
 #[tokio::test]
+async fn a_trigger_changes_the_earlier_rows_of_its_copy() -> Result<()> {
+    let quire = Quire::dev().await?;
+    in_time(async {
+        let client = quire.connect().await?;
+        let definitions = "CREATE TABLE price (k int, since int, until int);
+            CREATE UNIQUE INDEX ON price (k) WHERE until IS NULL;
+            CREATE FUNCTION close_price() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+              UPDATE price SET until = NEW.since WHERE k = NEW.k AND until IS NULL;
+              RETURN NEW;
+            END $$;
+            CREATE TRIGGER close_price BEFORE INSERT ON price FOR EACH ROW EXECUTE FUNCTION close_price()";
+        client.batch_execute(definitions).await?;
+        ensure!(copy_in(&client, "COPY price (k, since) FROM STDIN (FORMAT csv)", "1,10\n2,10\n1,20\n1,30\n").await? == 4);
+        let rows = copy_out(&client, "COPY (SELECT * FROM price ORDER BY k, since) TO STDOUT (FORMAT csv)").await?;
+        ensure!(rows == b"1,10,20\n1,20,30\n1,30,\n2,10,\n", "{}", String::from_utf8_lossy(&rows));
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_composite_key_and_a_unique_column_are_checked_in_a_big_copy() -> Result<()> {
     let quire = Quire::dev().await?;
     in_time(async {

@@ -148,7 +148,7 @@ impl Scan {
         };
         ScanCounters::add(&counters.row_groups, morsels.iter().filter(|morsel| morsel.begins_row_group()).count());
         let mut deleted = spec.view.deleted.clone();
-        deleted.extend(spec.own.deleted.iter().map(RowId));
+        deleted.add(&spec.own.deleted);
         let finders = source.clone().finders(&pruning, &spec.table);
         let pruning = if pruning.is_empty() { None } else { Some(conjunction(pruning)) };
         Ok(Arc::new(Scan {

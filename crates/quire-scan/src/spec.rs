@@ -12,8 +12,7 @@ use datafusion_physical_expr::expressions::{Column, lit};
 use datafusion_physical_expr::utils::{collect_columns, reassign_expr_columns};
 use datafusion_physical_expr::{DynamicFilterTracking, PhysicalExpr};
 use datafusion_physical_expr_common::physical_expr::snapshot_generation;
-use quire_types::{Datum, RowId, SegmentMeta, TableDef, TableView};
-use roaring::RoaringTreemap;
+use quire_types::{Datum, RowId, RowSet, SegmentMeta, TableDef, TableView};
 
 use crate::like::with_patterns;
 use crate::{BuildKeys, FirstRows, KeyRanges, Part};
@@ -31,7 +30,7 @@ pub struct OwnRows {
     /// Segments already uploaded, not yet in the manifest. Their row ids begin at [`OWN_SEGMENT_ROWS`].
     pub segments: Vec<Arc<SegmentMeta>>,
     /// Committed rows, and rows of `segments`, that the transaction has deleted.
-    pub deleted: Arc<RoaringTreemap>,
+    pub deleted: RowSet,
 }
 
 /// Row ids of the transaction's own segments until the log hands out real ones.

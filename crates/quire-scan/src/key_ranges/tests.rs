@@ -310,7 +310,7 @@ fn ranges_need_sorted_segments_and_keys_that_are_there() {
         RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap()
     };
     assert!(check(&segments, &|_| {}));
-    assert!(check(&segments, &|spec| spec.own.deleted = Arc::new([1].into_iter().collect())));
+    assert!(check(&segments, &|spec| spec.own.deleted = [RowId(1)].into_iter().collect()));
     assert!(check(&segments, &|spec| spec.delta.push((RowId(9), with_key(Some(3))))));
     assert!(!check(&segments, &|spec| spec.delta.push((RowId(9), with_key(None)))));
     assert!(!check(&segments, &|spec| spec.own.batches.push(with_key(None))));

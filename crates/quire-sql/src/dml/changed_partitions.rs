@@ -1,7 +1,7 @@
 //! Changes of a table whose rows, or some of them, are in others: each of those is changed by itself, as if it had been named.
 //!
 //! All see the tables as they were before the statement. Rows that an UPDATE takes out of their partition are put into the one where they belong
-//! when all have been changed, so that no row is found twice.
+//! when all have been changed; where the statement writes row by row, at once. Foreign keys and AFTER triggers wait for the last part.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,10 +19,11 @@ use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::dml::change_start::{Begun, Intent, WriteMode};
 use crate::dml::merge::check_reachable;
+use crate::dml::on_conflict::conflict_operations;
 use crate::dml::partition_rows::{Spread, as_rows_of};
 use crate::dml::returning::{Returning, Written};
-use crate::dml::triggers::Triggers;
 use crate::dml::update_delete::{RowChange, Target};
 use crate::dml::upserted_rows::{Upserted, by_numbers};
 use crate::names::merge_clauses::is_matched;
@@ -37,24 +38,55 @@ use crate::transaction::state::Transaction;
 type WrittenPart = (RecordBatch, UInt32Array);
 
 impl StatementContext {
-    /// New rows of a partitioned table; as they were written, in their order.
+    /// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
+    pub(crate) async fn insert_partitioned(
+        &mut self,
+        table: &Arc<TableDef>,
+        batches: Vec<RecordBatch>,
+        what: &'static str,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<RecordBatch>, SqlError> {
+        let spread = self.all_spread(table, batches, transaction)?;
+        let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
+        let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
+        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
+        let statement = self.begin_parts();
+        let written = self.insert_spread(table, spread, (what, &mode), transaction).await?;
+        self.end_triggers(triggers, intent.operations, transaction).await?;
+        self.end_parts(statement, transaction).await?;
+        Ok(written)
+    }
+
+    /// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
     pub(crate) async fn insert_in_parts(
         &mut self,
         table: &Arc<TableDef>,
         batches: Vec<RecordBatch>,
-        what: &str,
+        statement: (&'static str, &WriteMode),
+        transaction: &mut Transaction,
+    ) -> Result<Vec<RecordBatch>, SqlError> {
+        let spread = self.all_spread(table, batches, transaction)?;
+        self.insert_spread(table, spread, statement, transaction).await
+    }
+
+    async fn insert_spread(
+        &mut self,
+        table: &Arc<TableDef>,
+        spread: Vec<Spread>,
+        (what, mode): (&'static str, &WriteMode),
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
         let mut written = vec![];
-        for Spread { table: part, rows, places } in self.all_spread(table, batches, transaction)? {
-            let triggers = self.triggers(&part, &[], transaction)?.map(Triggers::of_rows);
-            let rows = Box::pin(self.insert_rows(&part, vec![rows], triggers, what, transaction)).await?;
+        for Spread { table: part, rows, places } in in_write_order(spread, mode) {
+            let intent = Intent::to_insert(what, &part);
+            let begun = self.begin_change(&intent, Some(mode.clone()), transaction).await?;
+            let rows = Box::pin(self.insert_rows(&intent, begun, vec![rows], transaction)).await?;
             written.push((shown(&rows, &part, table)?, places));
         }
         in_their_order(table, written)
     }
 
-    /// Likewise with ON CONFLICT: a row can only meet others of its partition.
+    /// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
     pub(super) async fn insert_on_conflict_in_parts(
         &mut self,
         table: &Arc<TableDef>,
@@ -64,15 +96,22 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<Upserted, SqlError> {
         let mut written = Upserted::default();
-        let scope = self.cell.get();
-        for Spread { table: part, rows, places } in self.all_spread(table, batches, transaction)? {
-            self.cell.set(scope.clone());
+        let spread = self.all_spread(table, batches, transaction)?;
+        let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
+        let (operations, set) = conflict_operations(&self.target_of(table.clone(), Some(alias.clone())), &on.action)?;
+        let intent = Intent { what: "INSERT", table, parts: &parts, operations, set: &set, finds_rows: true };
+        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
+        let statement = self.begin_parts();
+        for Spread { table: part, rows, places } in in_write_order(spread, &mode) {
             let target = self.target_of(part.clone(), Some(alias.clone()));
             let on = OnConflict { conflict_target: conflict_target(on.conflict_target.clone(), table, &part, transaction)?, ..on.clone() };
-            let Upserted { rows, origins } = Box::pin(self.insert_on_conflict(target, vec![rows], on, transaction)).await?;
+            let Upserted { rows, origins } =
+                Box::pin(self.insert_on_conflict(target, vec![rows], (on, Some(mode.clone())), transaction)).await?;
             written.rows.push(shown(&rows, &part, table)?);
             written.origins.extend(origins.into_iter().map(|(number, has_met)| (u64::from(places.value(number as usize)), has_met)));
         }
+        self.end_triggers(triggers, operations, transaction).await?;
+        self.end_parts(statement, transaction).await?;
         Ok(written)
     }
 
@@ -94,33 +133,27 @@ impl StatementContext {
         let root = || self.target_of(table.clone(), Some(alias.clone())).whole();
         let whole = self.plan_change(statement, root())?.with(with.clone());
         let set: Vec<usize> = whole.set().map(<[usize]>::to_vec).unwrap_or_default();
-        let operation = if whole.set().is_some() { Operation::Update } else { Operation::Delete };
+        let (what, operations) = if whole.set().is_some() { ("UPDATE", [Operation::Update]) } else { ("DELETE", [Operation::Delete]) };
         let returning = self.change_returning(self.plan_change(statement, root())?.with(with.clone()), &[]).await?;
         let concerned = self.tables_found(whole.into_query()).await?;
-        let triggers = self.triggers(&table, &set, transaction)?;
-        self.begin_triggers(triggers.as_ref(), &[operation], transaction).await?;
         let parts: Vec<_> = scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect();
-        let marks: Vec<_> = parts.iter().map(|part| transaction.write_mark(part.id)).collect();
-        let others = std::mem::take(&mut self.astray);
+        let intent = Intent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
+        let mode = mode.moving_within(&table);
+        let all_parts = self.begin_parts();
+        self.astray.clear();
         let (mut count, mut rows) = (0, vec![]);
-        for (part, mark) in parts.iter().zip(marks) {
-            // What a foreign key's action or a trigger has written there since has moved its rows.
-            if transaction.write_mark(part.id) != mark {
-                let message = format!("an {operation:?} of table \"{}\" that changes several of its parts by more than itself", table.name);
-                return Err(SqlError::unsupported(message));
-            }
-            self.cell.set(scope.clone());
+        for part in &parts {
             let change = self.plan_change(statement, self.target_of(part.clone(), Some(alias.clone())))?.with(with.clone());
-            let written = Box::pin(self.change_rows(change.of_part(), transaction)).await?;
+            let written = Box::pin(self.change_rows(change.of_part(mode.clone()), transaction)).await?;
             count += written.count;
             for batch in written.returning.map(|(_, rows)| rows).unwrap_or_default() {
                 rows.push(shown_found(&batch, part, &table)?);
             }
         }
-        let astray = std::mem::replace(&mut self.astray, others);
-        self.put_where_they_belong(&table, astray, "UPDATE", transaction).await?;
-        self.end_triggers(triggers, &[operation], transaction).await?;
-        let what = if operation == Operation::Update { "UPDATE" } else { "DELETE" };
+        self.put_where_they_belong(&table, (what, &mode), transaction).await?;
+        self.end_triggers(triggers, &operations, transaction).await?;
+        self.end_parts(all_parts, transaction).await?;
         Ok(Written { what, count, returning: returning.map(|returning| (Returning { table, ..returning }, rows)) })
     }
 
@@ -137,34 +170,38 @@ impl StatementContext {
         let (table, alias, scope) = (target.def.clone(), target.alias.clone(), self.cell.get());
         let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = merge.clauses.iter().cloned().partition(is_matched);
         let of_clauses = |clauses: &[MergeClause]| Merge { clauses: clauses.to_vec(), ..merge.clone() };
-        let astray = std::mem::take(&mut self.astray);
+        let whole = self.plan_merge_of(self.target_of(table.clone(), Some(alias.clone())).whole(), merge.clone(), None)?;
+        let (parts, operations, set) = (scope.catalog.with_rows(&table), whole.operations(), whole.set());
+        let intent = Intent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
+        let mode = mode.moving_within(&table);
+        let all_parts = self.begin_parts();
+        self.astray.clear();
         let mut count = 0;
-        for part in scope.catalog.with_rows(&table).into_iter().filter(|_| !met.is_empty()) {
-            self.cell.set(scope.clone());
-            let plan = self.plan_merge_of(self.target_of(part, Some(alias.clone())), of_clauses(&met), with.clone())?;
-            count += Box::pin(self.merge(plan.of_part(), transaction)).await?.count;
+        for part in parts.iter().filter(|_| !met.is_empty()) {
+            let plan = self.plan_merge_of(self.target_of(part.clone(), Some(alias.clone())), of_clauses(&met), with.clone())?;
+            count += Box::pin(self.merge(plan.of_part(mode.clone()), transaction)).await?.count;
         }
         if !others.is_empty() {
-            self.cell.set(scope);
             let plan = self.plan_merge_of(target, of_clauses(&others), with.clone())?;
-            count += Box::pin(self.merge(plan, transaction)).await?.count;
+            count += Box::pin(self.merge(plan.of_part(mode.clone()), transaction)).await?.count;
         }
-        let astray = std::mem::replace(&mut self.astray, astray);
-        self.put_where_they_belong(&table, astray, "MERGE", transaction).await?;
+        self.put_where_they_belong(&table, ("MERGE", &mode), transaction).await?;
+        self.end_triggers(triggers, &operations, transaction).await?;
+        self.end_parts(all_parts, transaction).await?;
         Ok(Written::rows("MERGE", count))
     }
 
-    /// Rows that belong to other partitions than those that had them.
+    /// Inserts the rows that the statement has taken out of their partitions.
     async fn put_where_they_belong(
         &mut self,
         table: &Arc<TableDef>,
-        rows: Vec<(Arc<TableDef>, RecordBatch)>,
-        what: &str,
+        statement: (&'static str, &WriteMode),
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        for (part, batch) in rows {
+        for (part, batch) in std::mem::take(&mut self.astray) {
             let batch = as_rows_of(&batch, &part, table)?;
-            Box::pin(self.insert_in_parts(table, vec![batch], what, transaction)).await?;
+            Box::pin(self.insert_in_parts(table, vec![batch], statement, transaction)).await?;
         }
         Ok(())
     }
@@ -196,6 +233,24 @@ impl StatementContext {
         walked.map_err(datafusion_error)?;
         Ok(found)
     }
+}
+
+/// The rows of partitions in the order in which they are written. Row by row that is the order in which they were given, so each run of
+/// consecutive rows is a part of its own.
+fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Spread> {
+    if !mode.is_row_by_row() {
+        return spread;
+    }
+    let mut runs = vec![];
+    for Spread { table, rows, places } in spread {
+        let mut first = 0;
+        for run in places.values().chunk_by(|one, next| one + 1 == *next) {
+            runs.push(Spread { table: table.clone(), rows: rows.slice(first, run.len()), places: places.slice(first, run.len()) });
+            first += run.len();
+        }
+    }
+    runs.sort_by_key(|run| run.places.value(0));
+    runs
 }
 
 /// ON CONFLICT ON CONSTRAINT: the constraint of the partition that is the table's.

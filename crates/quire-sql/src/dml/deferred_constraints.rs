@@ -20,7 +20,7 @@ use crate::dml::key_effects::distinct;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::split;
-use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::Key;
 use crate::transaction::state::Transaction;
 
@@ -93,14 +93,14 @@ impl StatementContext {
     }
 
     /// No two rows have one of the keys that new rows have; 23505.
-    async fn check_distinct(
+    pub(super) async fn check_distinct(
         &mut self,
         table: &Arc<TableDef>,
         name: &str,
         keys: &[RecordBatch],
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        let Some(key) = UniqueKey::of(table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
+        let Some(key) = self.unique_keys(table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
         let Some(first) = keys.first() else { return Ok(()) };
         let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
         let source = self.engine.source.as_ref();

@@ -70,6 +70,9 @@ impl StatementContext {
             transaction.deferred.added(table.id, &constraint.name, vec![rows]);
             return Ok(());
         }
+        if excluding.may_be_outdated {
+            return self.exclude_waiting(table, constraint, &[rows], transaction).await;
+        }
         self.cell.set(transaction.scope());
         self.check_excluded(table, &constraint.name, form, Looked::New(&rows), transaction).await
     }

@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BooleanArray};
+use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
+use futures::future::BoxFuture;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, ReferentialAction, SqlType, TableDef, TableId};
 
 use crate::base::errors::datafusion_error;
@@ -19,7 +20,8 @@ use crate::dml::column_defaults::fill_default;
 use crate::dml::foreign_key_filters::among_keys;
 use crate::dml::foreign_key_values::as_values_of;
 use crate::dml::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
-use crate::dml::update_delete::RowChange;
+use crate::dml::trigger_access::{TableAccess, table_access};
+use crate::dml::update_delete::{RowChange, row_ids};
 use crate::names::inherited::holders;
 use crate::names::planner_schema::PlannerSchema;
 use crate::planner::statement_context::StatementContext;
@@ -27,6 +29,7 @@ use crate::syntax::casts::typed_cast;
 use crate::syntax::expressions::{all, column_of, equal, quoted};
 use crate::syntax::queries;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 use crate::values::Home;
 use crate::{SqlError, values};
@@ -36,7 +39,19 @@ const GONE: &str = "quire:gone";
 
 impl StatementContext {
     /// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
-    pub(crate) async fn enforce_foreign_keys(
+    ///
+    /// An action is a change of its own that may lead here again. The boxed future ends the compiler's proof that all of that is `Send`.
+    pub(crate) fn enforce_foreign_keys<'a>(
+        &'a mut self,
+        table: &'a Arc<TableDef>,
+        effects: KeyEffects,
+        what: &'a str,
+        transaction: &'a mut Transaction,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(self.enforce(table, effects, what, transaction))
+    }
+
+    async fn enforce(
         &mut self,
         table: &Arc<TableDef>,
         effects: KeyEffects,
@@ -48,8 +63,10 @@ impl StatementContext {
             self.exclude(table, excluding, what, transaction).await?;
         }
         for incoming in incoming {
-            let Some(gone) = gone_keys(&incoming)? else { continue };
-            self.take_away(table, &incoming, &gone, what, transaction).await?;
+            for updated in [false, true] {
+                let Some(gone) = gone_keys(&incoming, updated)? else { continue };
+                self.take_away(table, &incoming, &gone, what, transaction).await?;
+            }
         }
         for outgoing in outgoing.into_iter().filter(|o| !o.pointed.is_empty()) {
             self.point(table, outgoing, what, transaction).await?;
@@ -75,10 +92,15 @@ impl StatementContext {
         let schema = outgoing.pointed[0].schema();
         let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
         let there = self.kept_keys((&parent, referenced), &keys, what, transaction).await?;
-        match there.iter().position(|there| !there) {
-            Some(row) => Err(points_nowhere((table, columns, &constraint.name), &parent, &keys.slice(row, 1))?),
-            None => Ok(()),
+        let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };
+        let mut key = keys.slice(first, 1);
+        if outgoing.may_be_outdated && self.pointing_row(table, columns, &key, transaction).await?.is_none() {
+            let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
+            let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
+            let Some(other) = self.pointing_row(table, columns, &missing, transaction).await? else { return Ok(()) };
+            key = other;
         }
+        Err(points_nowhere((table, columns, &constraint.name), &parent, &key)?)
     }
 
     /// Which of the keys that foreign keys point at are there, in the table or in its partitions: those stay there until the commit.
@@ -152,7 +174,12 @@ impl StatementContext {
             }
         }
         for (child, _, columns, action) in &pointing {
-            if !matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+            if matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+                continue;
+            }
+            if self.follows_each_key(child, columns, *action, gone, transaction)? {
+                Box::pin(self.follow_each_key(child, columns, *action, gone, transaction)).await?;
+            } else {
                 Box::pin(self.follow(child, columns, *action, gone, transaction)).await?;
             }
         }
@@ -200,18 +227,57 @@ impl StatementContext {
         transaction: &Transaction,
     ) -> Result<Option<RecordBatch>, SqlError> {
         self.cell.set(transaction.scope());
-        let (gone, referencing) = (quoted(GONE), quoted("referencing"));
-        let key = |i: usize| column_of(&gone, old_name(i));
-        let own = columns.iter().filter_map(|id| child.column(*id)).enumerate();
-        let same = own.map(|(i, column)| equal(column_of(&referencing, &column.name), of_type(key(i), column.ty)));
-        let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
-        let among = among_keys(child, &positions, keys, |name| column_of(&referencing, name))?;
-        let schema = transaction.catalog().schemas.get(&child.schema).map(|s| s.name.clone()).unwrap_or_default();
-        let child = queries::table(PlannerSchema::AllRows { schema }.relation(&child.name), Some(referencing.clone()));
-        let is_referenced = Expr::Exists { subquery: queries::any(child, all(same.chain(among))), negated: false };
         let rows = self.cell.ephemeral.add(Arc::new(staged(keys, None)?));
-        let keys = (0..keys.num_columns()).map(|i| SelectItem::UnnamedExpr(key(i))).collect();
-        Box::pin(self.first_row(queries::select(keys, vec![rows.named(gone.clone())], Some(is_referenced)))).await
+        let items = (0..keys.num_columns()).map(|i| SelectItem::UnnamedExpr(column_of(&quoted(GONE), old_name(i)))).collect();
+        let is_referenced = is_referenced(child, columns, keys, transaction)?;
+        Box::pin(self.first_row(queries::select(items, vec![rows.named(quoted(GONE))], Some(is_referenced)))).await
+    }
+
+    /// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
+    /// tables: they get the rows in the order of their parents, and may change those of a later parent.
+    /// Keys that change places have to be
+    /// followed at once, or a row would follow twice.
+    fn follows_each_key(
+        &self,
+        child: &Arc<TableDef>,
+        columns: &[ColumnId],
+        action: ReferentialAction,
+        gone: &Gone,
+        transaction: &Transaction,
+    ) -> Result<bool, SqlError> {
+        let set: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
+        let Some(triggers) = self.triggers(child, &set, transaction)?.filter(|_| gone.keys.num_rows() > 1) else { return Ok(false) };
+        let operation = if action == ReferentialAction::Cascade && !gone.updated { Operation::Delete } else { Operation::Update };
+        Ok(table_access(&triggers.before_row(&[operation]), transaction.catalog()) >= TableAccess::Reads && !gone.has_reused_key()?)
+    }
+
+    /// Runs an action once for each key that rows point at, and then once for all other keys: a trigger may have added rows for those.
+    async fn follow_each_key(
+        &mut self,
+        child: &Arc<TableDef>,
+        columns: &[ColumnId],
+        action: ReferentialAction,
+        gone: &Gone,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        self.cell.set(transaction.scope());
+        let count = gone.keys.num_rows();
+        let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..count as i64));
+        let numbers = RecordBatch::try_from_iter([("number", numbers)]).map_err(arrow_error)?;
+        let keys = self.cell.ephemeral.add(Arc::new(staged(&gone.keys, Some(&numbers))?));
+        let number = SelectItem::UnnamedExpr(column_of(&quoted(GONE), new_name(0)));
+        let is_referenced = is_referenced(child, columns, &gone.keys, transaction)?;
+        let mut is_unused = vec![true; count];
+        for found in self.all_rows(queries::select(vec![number], vec![keys.named(quoted(GONE))], Some(is_referenced))).await? {
+            row_ids(&found, 0).into_iter().for_each(|row| is_unused[row as usize] = false);
+        }
+        for row in (0..count).filter(|row| !is_unused[*row]) {
+            Box::pin(self.follow(child, columns, action, &gone.row(row), transaction)).await?;
+        }
+        if is_unused.contains(&true) {
+            Box::pin(self.follow(child, columns, action, &gone.chosen(&is_unused.into())?, transaction)).await?;
+        }
+        Ok(())
     }
 
     /// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child.
@@ -253,6 +319,19 @@ impl StatementContext {
         let change = RowChange::of_rows(target, vec![gone.named(quoted(GONE))], selection, set, values);
         Box::pin(self.change_rows(change, transaction)).await.map(drop)
     }
+}
+
+/// The condition that a row of the child points at a row of the staged keys.
+fn is_referenced(child: &TableDef, columns: &[ColumnId], keys: &RecordBatch, transaction: &Transaction) -> Result<Expr, SqlError> {
+    let (gone, referencing) = (quoted(GONE), quoted("referencing"));
+    let key = |i: usize| column_of(&gone, old_name(i));
+    let own = columns.iter().filter_map(|id| child.column(*id)).enumerate();
+    let same = own.map(|(i, column)| equal(column_of(&referencing, &column.name), of_type(key(i), column.ty)));
+    let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
+    let among = among_keys(child, &positions, keys, |name| column_of(&referencing, name))?;
+    let schema = transaction.catalog().schemas.get(&child.schema).map(|s| s.name.clone()).unwrap_or_default();
+    let child = queries::table(PlannerSchema::AllRows { schema }.relation(&child.name), Some(referencing.clone()));
+    Ok(Expr::Exists { subquery: queries::any(child, all(same.chain(among))), negated: false })
 }
 
 /// 23503 for rows of a table that point, by columns and constraint, at a key that there is not.

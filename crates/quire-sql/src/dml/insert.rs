@@ -12,6 +12,7 @@ use quire_kit::cancel;
 use quire_types::{ConstraintKind, PolicyCommand, TableDef};
 
 use crate::base::errors::{datafusion_error, scan_error};
+use crate::dml::change_start::{Begun, Intent};
 use crate::dml::column_defaults::{calling_defaults, fill_default};
 use crate::dml::drawn_numbers;
 use crate::dml::generated_columns::check_insert;
@@ -21,7 +22,7 @@ use crate::dml::point_statements::in_batches;
 use crate::dml::policy_checks::Checked;
 use crate::dml::returning::{Replaced, Returning, Written};
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
-use crate::dml::triggers::{Triggers, has_triggers};
+use crate::dml::triggers::has_triggers;
 use crate::dml::upserted_rows;
 use crate::names::columns::{inserted_relation, named_columns};
 use crate::names::resolver::Resolver;
@@ -36,8 +37,7 @@ use crate::syntax::overriding;
 use crate::syntax::set_returning::makes_rows;
 use crate::table::permits::Purpose;
 use crate::table::unique_key::arrow_error;
-use crate::transaction::pending_write::PendingWrite;
-use crate::transaction::row_events::Operation;
+use crate::transaction::pending_write::{PendingWrite, slices};
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
@@ -184,7 +184,7 @@ impl StatementContext {
                     self.insert_on_conflict_in_parts(&table, &alias, rows, on, transaction).await?
                 } else {
                     let target = self.target_of(table.clone(), Some(alias.clone())).through(relation.view.clone());
-                    self.insert_on_conflict(target, rows, on, transaction).await?
+                    self.insert_on_conflict(target, rows, (on, None), transaction).await?
                 };
                 let (written, replaced) = written.in_order(&table)?;
                 (written, Replaced::Each(replaced))
@@ -241,81 +241,38 @@ impl StatementContext {
         &mut self,
         table: &Arc<TableDef>,
         batches: Vec<RecordBatch>,
-        what: &str,
+        what: &'static str,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
-        const INSERTS: [Operation; 1] = [Operation::Insert];
         if transaction.catalog().views.contains_key(&table.id) {
             return Box::pin(self.insert_instead(table, batches, transaction)).await;
         }
-        let triggers = self.triggers(table, &[], transaction)?;
-        self.begin_triggers(triggers.as_ref(), &INSERTS, transaction).await?;
-        if !table.is_partitioned() {
-            return self.insert_rows(table, batches, triggers, what, transaction).await;
+        if table.is_partitioned() {
+            return Box::pin(self.insert_partitioned(table, batches, what, transaction)).await;
         }
-        let written = self.insert_in_parts(table, batches, what, transaction).await?;
-        self.end_triggers(triggers, &INSERTS, transaction).await?;
-        Ok(written)
+        let intent = Intent::to_insert(what, table);
+        let begun = self.begin_change(&intent, None, transaction).await?;
+        self.insert_rows(&intent, begun, batches, transaction).await
     }
 
-    /// Likewise, with the triggers that have begun.
+    /// Writes rows to a table that holds them itself; gives them as triggers have left them.
     pub(crate) async fn insert_rows(
         &mut self,
-        table: &Arc<TableDef>,
+        intent: &Intent<'_>,
+        begun: Begun,
         batches: Vec<RecordBatch>,
-        mut triggers: Option<Triggers>,
-        what: &str,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
-        const INSERTS: [Operation; 1] = [Operation::Insert];
-        if let Some(mut triggers) = triggers.take_if(|triggers| triggers.look_at_rows(Operation::Insert, transaction.catalog())) {
-            let written = self.insert_each(table, batches, what, &mut triggers, transaction).await?;
-            self.end_triggers(Some(triggers), &INSERTS, transaction).await?;
-            return Ok(written);
-        }
-        let mut writer = self.writer(table, what, transaction).await?;
+        let mut change = self.table_change(intent, begun, transaction).await?;
         let mut written = vec![];
-        for mut batch in batches {
-            if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Insert)) {
-                let (_, changed) = self.before_rows(triggers, Operation::Insert, (None, Some(batch.clone())), transaction).await?;
-                batch = changed.unwrap_or(batch);
+        for batch in batches {
+            for rows in slices(batch, change.rows_at_once()) {
+                let (rows, _) = self.before_insert(&change, rows, transaction).await?;
+                self.write_new(&mut change, &rows, transaction).await?;
+                written.push(rows);
             }
-            cancel::check()?;
-            writer.push(batch.clone()).await?;
-            triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Insert, None, Some(&batch)));
-            written.push(batch);
         }
-        self.finish_write(table, writer, what, transaction).await?;
-        self.end_triggers(triggers, &INSERTS, transaction).await?;
-        Ok(written)
-    }
-
-    /// Writes rows whose triggers look at tables: each row is there before they see the next.
-    async fn insert_each(
-        &mut self,
-        table: &Arc<TableDef>,
-        batches: Vec<RecordBatch>,
-        what: &str,
-        triggers: &mut Triggers,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let (mut written, mut effects) = (vec![], None);
-        for (batch, row) in batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row))) {
-            let new = (None, Some(batch.slice(row, 1)));
-            let (_, made) = self.before_rows(triggers, Operation::Insert, new, transaction).await?;
-            let Some(row) = made.filter(|row| row.num_rows() > 0) else { continue };
-            let mut writer = self.writer(table, what, transaction).await?;
-            if let Some(effects) = effects.take() {
-                writer = writer.with_effects(effects);
-            }
-            writer.push(row.clone()).await?;
-            effects = Some(take_written(table, writer.finish().await?, what, transaction)?.1);
-            triggers.note(Operation::Insert, None, Some(&row));
-            written.push(row);
-        }
-        if let Some(effects) = effects.filter(|effects| !effects.is_empty()) {
-            Box::pin(self.enforce_foreign_keys(table, effects, what, transaction)).await?;
-        }
+        self.end_change(change, intent.operations, transaction).await?;
         Ok(written)
     }
 
@@ -352,14 +309,13 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<u64, SqlError> {
         let removed = writer.removed();
-        let mut finished = writer.finish().await?;
-        self.engine.source.usage.written(table.id, finished.rows, removed);
-        let astray = std::mem::take(&mut finished.astray);
-        self.astray.extend(astray.into_iter().map(|rows| (table.clone(), rows)));
-        let (rows, effects) = take_written(table, finished, what, transaction)?;
-        if !effects.is_empty() {
-            Box::pin(self.enforce_foreign_keys(table, effects, what, transaction)).await?;
+        let Finished { write, rows, effects, waiting } = writer.finish().await?;
+        self.engine.source.usage.written(table.id, rows, removed);
+        *transaction.write(what, table.id, table.version)? = write;
+        for (key, keys) in waiting {
+            transaction.deferred.added(table.id, &key, keys);
         }
+        self.end_foreign_keys(table, effects, what, transaction).await?;
         Ok(rows)
     }
 
@@ -425,16 +381,6 @@ impl StatementContext {
         }
         Ok(checks)
     }
-}
-
-/// Gives the transaction what a writer wrote: how many rows, and what foreign keys are to look at.
-fn take_written(table: &TableDef, finished: Finished, what: &str, transaction: &mut Transaction) -> Result<(u64, KeyEffects), SqlError> {
-    let Finished { write, rows, effects, waiting, .. } = finished;
-    *transaction.write(what, table.id, table.version)? = write;
-    for (key, keys) in waiting {
-        transaction.deferred.added(table.id, &key, keys);
-    }
-    Ok((rows, effects))
 }
 
 /// What an INSERT says beside its rows.

@@ -27,6 +27,8 @@ pub(crate) struct Outgoing {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) pointed: Vec<RecordBatch>,
+    /// See [`KeyEffects::may_be_outdated`].
+    pub(crate) may_be_outdated: bool,
     /// With MATCH FULL, what a row meets that has NULL in some of the columns.
     mixed: Option<SqlError>,
 }
@@ -48,7 +50,13 @@ impl KeyEffects {
         for (constraint, def) in table.constraints.iter().enumerate() {
             if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind {
                 let mixed = full.then(|| foreign_key_violated(table, &def.name).with_detail(MIXED));
-                effects.outgoing.push(Outgoing { constraint, positions: positions(columns), pointed: vec![], mixed });
+                effects.outgoing.push(Outgoing {
+                    constraint,
+                    positions: positions(columns),
+                    pointed: vec![],
+                    may_be_outdated: false,
+                    mixed,
+                });
             }
         }
         for (_, constraint) in pointing {
@@ -64,6 +72,12 @@ impl KeyEffects {
     /// True when none of them has to do with the statement.
     pub(crate) fn is_empty(&self) -> bool {
         self.outgoing.is_empty() && self.incoming.is_empty() && self.excluding.is_empty()
+    }
+
+    /// Says that a trigger or another part of the statement may have changed or deleted the new rows since. Only what is left counts then.
+    pub(crate) fn may_be_outdated(&mut self) {
+        self.outgoing.iter_mut().for_each(|outgoing| outgoing.may_be_outdated = true);
+        self.excluding.iter_mut().for_each(|excluding| excluding.may_be_outdated = true);
     }
 
     /// For an UPDATE that sets these columns: the other ones' keys stay.
@@ -113,6 +127,8 @@ pub(crate) struct Excluding {
     pub(crate) constraint: usize,
     positions: Vec<usize>,
     pub(crate) added: Vec<RecordBatch>,
+    /// See [`KeyEffects::may_be_outdated`].
+    pub(crate) may_be_outdated: bool,
 }
 
 impl Excluding {
@@ -125,7 +141,9 @@ impl Excluding {
         };
         let constraints = table.constraints.iter().enumerate();
         constraints
-            .filter_map(|(constraint, def)| Some(Excluding { constraint, positions: reads(def.kind.exclusion()?), added: vec![] }))
+            .filter_map(|(constraint, def)| {
+                Some(Excluding { constraint, positions: reads(def.kind.exclusion()?), added: vec![], may_be_outdated: false })
+            })
             .collect()
     }
 
@@ -157,15 +175,39 @@ pub(crate) struct Gone {
     pub(crate) updated: bool,
 }
 
-/// The keys that rows had and have no more; `None` when there are none. Keys with a NULL are pointed at by nobody.
-pub(crate) fn gone_keys(incoming: &Incoming) -> Result<Option<Gone>, SqlError> {
-    let Some((first, after)) = incoming.changed.first() else { return Ok(None) };
-    let before: Vec<&RecordBatch> = incoming.changed.iter().map(|(before, _)| before).collect();
+impl Gone {
+    /// One of the keys.
+    pub(crate) fn row(&self, row: usize) -> Gone {
+        Gone { keys: self.keys.slice(row, 1), after: self.after.as_ref().map(|after| after.slice(row, 1)), updated: self.updated }
+    }
+
+    /// The wanted ones of the keys.
+    pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<Gone, SqlError> {
+        let chosen = |rows: &RecordBatch| filter_record_batch(rows, wanted).map_err(arrow_error);
+        Ok(Gone { keys: chosen(&self.keys)?, after: self.after.as_ref().map(chosen).transpose()?, updated: self.updated })
+    }
+
+    /// Whether a row has got the key that another row has lost.
+    pub(crate) fn has_reused_key(&self) -> Result<bool, SqlError> {
+        let Some(after) = &self.after else { return Ok(false) };
+        let converter = converter(&self.keys)?;
+        let old = converter.convert_columns(self.keys.columns()).map_err(arrow_error)?;
+        let old: HashSet<_> = old.iter().collect();
+        Ok(converter.convert_columns(after.columns()).map_err(arrow_error)?.iter().any(|key| old.contains(&key)))
+    }
+}
+
+/// The keys that the deleted rows, or the updated ones, had and have no more; `None` when there are none. A MERGE has rows of both kinds.
+/// Keys with a NULL are pointed at by nobody.
+pub(crate) fn gone_keys(incoming: &Incoming, updated: bool) -> Result<Option<Gone>, SqlError> {
+    let changed: Vec<_> = incoming.changed.iter().filter(|(_, after)| after.is_some() == updated).collect();
+    let Some((first, after)) = changed.first() else { return Ok(None) };
+    let before: Vec<&RecordBatch> = changed.iter().map(|(before, _)| before).collect();
     let keys = concat_batches(&first.schema(), before).map_err(arrow_error)?;
     let after = match after {
         None => None,
         Some(one) => {
-            let after: Vec<&RecordBatch> = incoming.changed.iter().filter_map(|(_, after)| after.as_ref()).collect();
+            let after: Vec<&RecordBatch> = changed.iter().filter_map(|(_, after)| after.as_ref()).collect();
             Some(concat_batches(&one.schema(), after).map_err(arrow_error)?)
         }
     };

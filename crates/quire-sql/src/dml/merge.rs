@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{AsArray, BooleanArray};
 use arrow::compute::{cast, filter_record_batch};
-use arrow::datatypes::{DataType, Int32Type, Int64Type};
+use arrow::datatypes::{DataType, Int32Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Join, JoinConstraint, JoinOperator, Merge, MergeAction, MergeClause, MergeClauseKind, MergeInsertExpr,
@@ -15,14 +15,14 @@ use quire_types::{PolicyCommand, ROW_ID_FIELD, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::dml::change_start::{Intent, WriteMode};
 use crate::dml::column_defaults::fill_default;
 use crate::dml::generated_columns::check_insert;
 use crate::dml::policy_checks::{Checked, PolicyChecks};
 use crate::dml::returning::Written;
 use crate::dml::set_clause::assigned;
-use crate::dml::table_writer::TableWriter;
-use crate::dml::triggers::{Triggers, chosen};
-use crate::dml::update_delete::{ChangedColumns, Target, table_rows};
+use crate::dml::table_change::{ChangedRows, TableChange};
+use crate::dml::update_delete::{ChangedColumns, Target, row_ids, table_rows};
 use crate::names::columns::named_columns;
 use crate::names::merge_clauses::is_matched;
 use crate::planner::query;
@@ -32,6 +32,7 @@ use crate::syntax::merge_actions::{does_nothing, inserts_defaults};
 use crate::syntax::overriding::Overriding;
 use crate::syntax::queries;
 use crate::syntax::user_calls::may_vary;
+use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
@@ -64,8 +65,8 @@ pub(crate) struct MergePlan {
     /// Row id (NULL where the source's row met none), the table's columns, the number of the clause, then each clause's values.
     query: Box<Query>,
     actions: Vec<Action>,
-    /// It is a part of a change of a table above.
-    is_part: bool,
+    /// The mode of the change of a table above, if this is a part of one.
+    whole: Option<WriteMode>,
 }
 
 impl MergePlan {
@@ -75,8 +76,20 @@ impl MergePlan {
     }
 
     /// As a part of a change of a table above, whose policies and statement triggers count.
-    pub(crate) fn of_part(self) -> MergePlan {
-        MergePlan { is_part: true, ..self }
+    pub(crate) fn of_part(self, whole: WriteMode) -> MergePlan {
+        MergePlan { whole: Some(whole), ..self }
+    }
+
+    /// What the clauses do, in the order in which statement triggers fire.
+    pub(crate) fn operations(&self) -> Vec<Operation> {
+        let is_done = |operation: &Operation| self.actions.iter().any(|action| action.operation() == Some(*operation));
+        [Operation::Insert, Operation::Update, Operation::Delete].into_iter().filter(is_done).collect()
+    }
+
+    /// The positions of the columns that any clause sets.
+    pub(crate) fn set(&self) -> Vec<usize> {
+        let set = self.actions.iter().flat_map(|action| if let Action::Update { columns, .. } = action { columns.set() } else { &[] });
+        set.copied().collect()
     }
 
     /// The query, for parameters' types and EXPLAIN.
@@ -119,7 +132,7 @@ impl StatementContext {
         let from = joined(source, target.relation().relation, *on, inserts);
         let mut query = queries::select(target.items(vec![], values), [from].into_iter().chain(once).collect(), None);
         query.with = with;
-        Ok(MergePlan { table, query, actions, is_part: false })
+        Ok(MergePlan { table, query, actions, whole: None })
     }
 
     fn merge_action(&self, target: &Target, action: MergeAction, at: usize) -> Result<(Action, Vec<Expr>), SqlError> {
@@ -167,56 +180,51 @@ impl StatementContext {
 
     /// Runs it.
     pub(crate) async fn merge(&mut self, plan: MergePlan, transaction: &mut Transaction) -> Result<Written, SqlError> {
-        let MergePlan { table, query, actions, is_part } = plan;
-        let asked = if is_part { MergeChecks::default() } else { MergeChecks::of(self, &table, &actions).await? };
+        let (operations, set) = (plan.operations(), plan.set());
+        let MergePlan { table, query, actions, whole } = plan;
+        let checks = if whole.is_some() { MergeChecks::default() } else { MergeChecks::of(self, &table, &actions).await? };
         let planned = query::plan(&self.context, Statement::Query(query)).await?;
         let (plan, mut found) = self.start(&planned, transaction).await?;
-        let operations: Vec<Operation> = [Operation::Insert, Operation::Update, Operation::Delete]
-            .into_iter()
-            .filter(|operation| actions.iter().any(|action| action.operation() == Some(*operation)))
-            .collect();
-        let mut triggers = self.triggers(&table, &[], transaction)?;
-        if is_part {
-            triggers = triggers.map(Triggers::of_rows);
-        }
-        self.begin_triggers(triggers.as_ref(), &operations, transaction).await?;
-        let mut writer = self.writer(&table, "MERGE", transaction).await?.deferring();
-        if is_part {
-            writer = writer.letting_go();
-        }
+        let parts = std::slice::from_ref(&table);
+        let intent = Intent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
+        let begun = self.begin_change(&intent, whole, transaction).await?;
+        let change = self.table_change(&intent, begun, transaction).await?;
+        // To triggers the rows come in their order, whatever is done to each.
+        let rows_at_once = if change.has_triggers() { 1 } else { change.rows_at_once() };
+        let mut merging = Merging { table: table.clone(), checks, change, for_partitions: vec![] };
         self.work.plan = Some(plan);
         let mut count = 0;
         while let Some(batch) = found.next().await {
-            let batch = batch.map_err(datafusion_error)?;
-            // To triggers the rows come in their order, whatever is done to each.
-            let size = if triggers.is_some() { 1 } else { batch.num_rows().max(1) };
-            for first in (0..batch.num_rows()).step_by(size) {
-                let batch = batch.slice(first, size.min(batch.num_rows() - first));
-                count += self.merge_batch((&table, &asked), &actions, &batch, &mut writer, (&mut triggers, transaction)).await?;
+            for batch in slices(batch.map_err(datafusion_error)?, rows_at_once) {
+                count += self.merge_batch(&mut merging, &actions, &batch, transaction).await?;
             }
         }
-        self.finish_write(&table, writer, "MERGE", transaction).await?;
-        self.end_triggers(triggers, &operations, transaction).await?;
-        Ok(Written::rows("MERGE", count))
+        let Merging { change, for_partitions, .. } = merging;
+        if !for_partitions.is_empty() {
+            let written = Box::pin(self.insert_in_parts(&table, for_partitions, ("MERGE", change.mode()), transaction)).await?;
+            count += written.iter().map(RecordBatch::num_rows).sum::<usize>();
+        }
+        self.end_change(change, &operations, transaction).await?;
+        Ok(Written::rows("MERGE", count as u64))
     }
 
     /// Does to each row what its clause says; how many were changed.
     async fn merge_batch(
         &mut self,
-        (table, asked): (&Arc<TableDef>, &MergeChecks),
+        merging: &mut Merging,
         actions: &[Action],
         batch: &RecordBatch,
-        writer: &mut TableWriter,
-        (triggers, transaction): (&mut Option<Triggers>, &mut Transaction),
-    ) -> Result<u64, SqlError> {
-        let numbers = cast(batch.column(1 + table.columns.len()), &DataType::Int32).map_err(|e| SqlError::internal(e.to_string()))?;
+        transaction: &mut Transaction,
+    ) -> Result<usize, SqlError> {
+        let numbers =
+            cast(batch.column(1 + merging.table.columns.len()), &DataType::Int32).map_err(|e| SqlError::internal(e.to_string()))?;
         let numbers = numbers.as_primitive::<Int32Type>();
         let mut count = 0;
         for (i, action) in actions.iter().enumerate() {
             let here: BooleanArray = numbers.iter().map(|number| Some(number == Some(i as i32))).collect();
             let rows = filter_record_batch(batch, &here).map_err(|e| SqlError::internal(e.to_string()))?;
             if rows.num_rows() > 0 {
-                count += self.merge_rows((table, asked), action, &rows, writer, (triggers, transaction)).await?;
+                count += self.merge_rows(merging, action, &rows, transaction).await?;
             }
         }
         Ok(count)
@@ -225,68 +233,58 @@ impl StatementContext {
     /// Does what a clause says for its rows; how many it changed.
     async fn merge_rows(
         &mut self,
-        (table, asked): (&Arc<TableDef>, &MergeChecks),
+        Merging { table, checks, change, for_partitions }: &mut Merging,
         action: &Action,
         rows: &RecordBatch,
-        writer: &mut TableWriter,
-        (triggers, transaction): (&mut Option<Triggers>, &mut Transaction),
-    ) -> Result<u64, SqlError> {
+        transaction: &mut Transaction,
+    ) -> Result<usize, SqlError> {
         let width = table.columns.len();
-        let schema = table.arrow_schema_nullable();
-        match action {
+        let project = |columns: Vec<usize>| rows.project(&columns).map_err(|e| SqlError::internal(e.to_string()));
+        let (operation, of_target) = match action {
             Action::Nothing => return Ok(0),
             Action::Insert { targets, at } => {
-                let given: Vec<usize> = (*at..*at + targets.len()).collect();
-                let given = rows.project(&given).map_err(|e| SqlError::internal(e.to_string()))?;
-                let mut new = self.complete(table, targets, &given).await?;
+                let new = self.complete(table, targets, &project((*at..*at + targets.len()).collect())?).await?;
                 if table.is_partitioned() {
-                    // They go to their partitions when all rows have been looked at.
-                    self.check_policies(asked.inserted.as_ref(), &new).await?;
-                    self.astray.push((table.clone(), new));
-                    return Ok(rows.num_rows() as u64);
+                    self.check_policies(checks.inserted.as_ref(), &new).await?;
+                    self.engine.held_rows.push(for_partitions, new)?;
+                    return Ok(0);
                 }
-                if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Insert)) {
-                    let (_, changed) = self.before_rows(triggers, Operation::Insert, (None, Some(new.clone())), transaction).await?;
-                    new = changed.unwrap_or(new);
-                }
-                self.check_policies(asked.inserted.as_ref(), &new).await?;
-                triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Insert, None, Some(&new)));
-                writer.push(new).await?;
+                let (new, _) = self.before_insert(change, new, transaction).await?;
+                self.check_policies(checks.inserted.as_ref(), &new).await?;
+                self.write_new(change, &new, transaction).await?;
+                return Ok(new.num_rows());
             }
-            Action::Delete => {
-                let mut before = table_rows(&schema, rows.columns()[1..=width].to_vec())?;
-                self.check_policies(asked.deleted.as_ref(), &before).await?;
-                take(rows, writer)?;
-                if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Delete)) {
-                    let (stays, _) = self.before_rows(triggers, Operation::Delete, (Some(before.clone()), None), transaction).await?;
-                    writer.keep(left_alone(rows, &stays));
-                    before = chosen(&before, &stays)?;
-                }
-                triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Delete, Some(&before), None));
-                writer.effects.changed(&before, None)?;
-            }
-            Action::Update { columns, at, count } => {
-                let mut before = table_rows(&schema, rows.columns()[1..=width].to_vec())?;
-                self.check_policies(asked.updated.as_ref(), &before).await?;
-                take(rows, writer)?;
-                // As an UPDATE's query gives it: row id, columns, values.
-                let shape: Vec<usize> = (0..=width).chain(*at..*at + *count).collect();
-                let mut after = columns.replaced(&rows.project(&shape).map_err(|e| SqlError::internal(e.to_string()))?)?;
-                triggers.iter_mut().for_each(|triggers| triggers.setting(columns.set()));
-                if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Update)) {
-                    let both = (Some(before.clone()), Some(after.clone()));
-                    let (stays, changed) = self.before_rows(triggers, Operation::Update, both, transaction).await?;
-                    writer.keep(left_alone(rows, &stays));
-                    (before, after) = (chosen(&before, &stays)?, changed.unwrap_or(after));
-                }
-                triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Update, Some(&before), Some(&after)));
-                self.check_policies(asked.replaced.as_ref(), &after).await?;
-                writer.effects.changed(&before, Some(&after))?;
-                writer.push(after).await?;
+            Action::Delete => (Operation::Delete, &checks.deleted),
+            Action::Update { .. } => (Operation::Update, &checks.updated),
+        };
+        let (ids, before) = (row_ids(rows, 0), table_rows(&table.arrow_schema_nullable(), rows.columns()[1..=width].to_vec())?);
+        self.check_policies(of_target.as_ref(), &before).await?;
+        for id in &ids {
+            if !change.take(*id, operation, transaction)? {
+                return Err(SqlError::new("21000", "MERGE command cannot affect row a second time")
+                    .with_hint("Ensure that not more than one source row matches any one target row."));
             }
         }
-        Ok(rows.num_rows() as u64)
+        let after = match action {
+            // As an UPDATE's query gives it: row id, columns, values.
+            Action::Update { columns, at, count } => Some(columns.replaced(&project((0..=width).chain(*at..*at + *count).collect())?)?),
+            _ => None,
+        };
+        let (rows, _) = self.before_change(change, ChangedRows { ids, before, after }, transaction).await?;
+        if let Some(after) = &rows.after {
+            self.check_policies(checks.replaced.as_ref(), after).await?;
+        }
+        Ok(self.write_changed(change, rows, transaction).await?.num_rows())
     }
+}
+
+/// A MERGE under way.
+struct Merging {
+    table: Arc<TableDef>,
+    checks: MergeChecks,
+    change: TableChange,
+    /// New rows of a partitioned table, which go to their partitions at the end.
+    for_partitions: Vec<RecordBatch>,
 }
 
 /// What policies ask of a MERGE's rows.
@@ -315,23 +313,6 @@ impl MergeChecks {
         }
         Ok(checks)
     }
-}
-
-/// The ids of rows that triggers left as they were.
-fn left_alone(rows: &RecordBatch, stays: &BooleanArray) -> Vec<u64> {
-    let ids = rows.column(0).as_primitive::<Int64Type>().values().iter().zip(stays.iter());
-    ids.filter(|(_, stays)| *stays != Some(true)).map(|(id, _)| *id as u64).collect()
-}
-
-/// The rows' old versions go; a row that does so twice is an error.
-fn take(rows: &RecordBatch, writer: &mut TableWriter) -> Result<(), SqlError> {
-    for id in rows.column(0).as_primitive::<Int64Type>().values() {
-        if writer.delete([*id as u64]) == 0 {
-            return Err(SqlError::new("21000", "MERGE command cannot affect row a second time")
-                .with_hint("Ensure that not more than one source row matches any one target row."));
-        }
-    }
-    Ok(())
 }
 
 /// A clause without a condition ends its kind.

@@ -1,6 +1,7 @@
 //! Statements that read and change rows: INSERT, UPDATE, DELETE, MERGE, COPY, keys and foreign keys, and statements that need no plan.
 
 pub(crate) mod call_statement;
+pub(crate) mod change_start;
 pub(crate) mod changed_partitions;
 pub(crate) mod changed_views;
 pub(crate) mod column_defaults;
@@ -37,8 +38,11 @@ pub(crate) mod reused_ctes;
 pub(crate) mod row_sink;
 pub(crate) mod rows_to_queue_for;
 pub(crate) mod set_clause;
+pub(crate) mod statement_end;
 pub(crate) mod subscript_assignments;
+pub(crate) mod table_change;
 pub(crate) mod table_writer;
+mod trigger_access;
 pub(crate) mod triggers;
 pub(crate) mod update_delete;
 mod upserted_rows;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{Cte, Ident, Merge, Query, Statement, TableWithJoins, With};
-use quire_types::{PolicyCommand, TableDef, TableId};
+use quire_types::{PolicyCommand, TableDef};
 
 use crate::SqlError;
 use crate::base::result::OutputColumn;
@@ -21,6 +21,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::modifying_ctes::change_of;
 use crate::syntax::queries;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
+use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::state::Transaction;
 
 /// A part of a statement that changes rows, and the queries that it reads by name.
@@ -41,8 +42,18 @@ pub(crate) struct Outline {
 impl StatementContext {
     /// Runs a query of which [`changes_within`] knows some.
     pub(crate) async fn change_within(&mut self, query: Query, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        let (scope, pin, parts) = (self.cell.get(), IdPin::default(), self.begin_parts());
+        // Each part finds rows by the ids that they have now.
+        transaction.pin_ids(&pin);
+        let response = Box::pin(self.run_parts(query, transaction)).await?;
+        Box::pin(self.end_parts(parts, transaction)).await?;
+        // The response's rows are still to be computed.
+        self.cell.set(scope);
+        Ok(response)
+    }
+
+    async fn run_parts(&mut self, query: Query, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let scope = self.cell.get();
-        let mut changed: Vec<TableId> = vec![];
         let mut rest = query;
         let mut with = rest.with.take();
         let mut plain: Vec<Cte> = vec![];
@@ -52,7 +63,6 @@ impl StatementContext {
         let readers = Readers::of(&parts, &rest, |query| change_of(query).is_some());
         for mut part in parts {
             if let Some(change) = change_of(&part.query).cloned() {
-                self.note_changed(&change, &scope.own, &mut changed)?;
                 let before = with_of(with.as_ref(), &plain);
                 let written = self.change(change, before, transaction).await?;
                 // The other parts see what was there before.
@@ -69,7 +79,6 @@ impl StatementContext {
         let before = with_of(with.as_ref(), &plain);
         match change_of(&rest).cloned() {
             Some(change) => {
-                self.note_changed(&change, &scope.own, &mut changed)?;
                 let written = self.change(change, before, transaction).await?;
                 self.written(written).await
             }
@@ -191,24 +200,6 @@ impl StatementContext {
             Statement::Merge(merge) => Ok(self.plan_merge(merge.clone(), None)?.table().clone()),
             other => Err(SqlError::internal(format!("no change: {other}"))),
         }
-    }
-
-    /// Two parts may not change rows that the transaction itself has written before: the first one's changes move the others' rows.
-    fn note_changed(
-        &self,
-        change: &Statement,
-        own: &std::collections::BTreeMap<TableId, quire_scan::OwnRows>,
-        changed: &mut Vec<TableId>,
-    ) -> Result<(), SqlError> {
-        let table = self.changed_table(change)?;
-        if changed.contains(&table.id) && own.get(&table.id).is_some_and(|rows| !rows.batches.is_empty()) {
-            return Err(SqlError::unsupported(format!(
-                "a statement that changes table \"{}\" in two of its parts, in a transaction that has written to it before",
-                table.name
-            )));
-        }
-        changed.push(table.id);
-        Ok(())
     }
 
     /// The query that stands for a part that has run: its name gives what it returned.

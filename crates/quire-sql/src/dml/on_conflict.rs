@@ -2,13 +2,15 @@
 //!
 //! What they meet is found by their keys (`conflicting_rows.rs`), or by a query that joins them, as the table `excluded`, with the target. A row that
 //! another transaction inserts meanwhile is met at commit, by certification: the statement is then run again and finds it.
+//!
+//! Where triggers make the statement write row by row, each new row is compared with the table as it is by then.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int64Array};
 use arrow::compute::{concat_batches, filter_record_batch};
-use arrow::datatypes::{DataType, Field, Int64Type, Schema};
+use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{ConflictTarget, DoUpdate, Expr, Ident, OnConflict, OnConflictAction, Statement, Value};
@@ -18,12 +20,12 @@ use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::dml::change_start::{Intent, WriteMode};
 use crate::dml::conflict_index::is_meant;
 use crate::dml::index_keys::same_key;
-use crate::dml::policy_checks::Checked;
-use crate::dml::table_writer::TableWriter;
-use crate::dml::triggers::chosen;
-use crate::dml::update_delete::{self, ChangedColumns, Target};
+use crate::dml::policy_checks::{Checked, PolicyChecks};
+use crate::dml::table_change::{ChangedRows, TableChange, chosen_numbers};
+use crate::dml::update_delete::{self, ChangedColumns, Target, row_ids};
 use crate::dml::upserted_rows::Upserted;
 use crate::names::planner_schema::ViewRows;
 use crate::names::updatable_views::ChangedView;
@@ -38,6 +40,7 @@ use crate::syntax::mentioned_columns::mentioned_columns;
 use crate::syntax::queries;
 use crate::syntax::user_calls::may_vary;
 use crate::table::unique_key::UniqueKey;
+use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
@@ -46,13 +49,43 @@ pub(crate) const POSITION: &str = "quire:position";
 /// What the statement calls the new rows.
 const EXCLUDED: &str = "excluded";
 
+/// An INSERT … ON CONFLICT under way.
+struct Upsert {
+    target: Target,
+    /// The unique keys, and the ordinals of the exclusion constraints, that decide what conflicts.
+    keys: Vec<Arc<UniqueKey>>,
+    excluding: Vec<usize>,
+    change: TableChange,
+    written: Upserted,
+}
+
+/// DO UPDATE, ready to run.
+struct ConflictUpdate {
+    key: Arc<UniqueKey>,
+    columns: ChangedColumns,
+    /// Whether a row is to be changed, then the new values.
+    values: Vec<Expr>,
+    /// What policies ask of the rows that are met, and of their new versions.
+    of_met: Option<PolicyChecks>,
+    of_new: Option<PolicyChecks>,
+}
+
+/// What a clause does to rows, in the order in which statement triggers fire, and the positions of the columns that it sets.
+pub(super) fn conflict_operations(target: &Target, action: &OnConflictAction) -> Result<(&'static [Operation], Vec<usize>), SqlError> {
+    Ok(match action {
+        OnConflictAction::DoNothing => (&[Operation::Insert], vec![]),
+        OnConflictAction::DoUpdate(update) => (&[Operation::Insert, Operation::Update], target.assigned(update.assignments.clone())?.0),
+    })
+}
+
 impl StatementContext {
-    /// Inserts rows, or does what the clause says about those that conflict.
+    /// Inserts rows, or does what the clause says about those that conflict. `whole` is the statement's mode if the target is a partition
+    /// of the table that it names.
     pub(super) async fn insert_on_conflict(
         &mut self,
         target: Target,
         rows: Vec<RecordBatch>,
-        on: OnConflict,
+        (on, whole): (OnConflict, Option<WriteMode>),
         transaction: &mut Transaction,
     ) -> Result<Upserted, SqlError> {
         let table = target.def.clone();
@@ -67,19 +100,7 @@ impl StatementContext {
             let count = rows.iter().map(|rows| rows.num_rows() as u64).sum();
             return Ok(Upserted { rows, origins: (0..count).map(|number| (number, false)).collect() });
         }
-        let mut rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
-        let operations = match on.action {
-            OnConflictAction::DoNothing => vec![Operation::Insert],
-            OnConflictAction::DoUpdate(_) => vec![Operation::Insert, Operation::Update],
-        };
-        let mut triggers = self.triggers(&table, &[], transaction)?;
-        self.begin_triggers(triggers.as_ref(), &operations, transaction).await?;
-        // The numbers that the rows had when they were given.
-        let mut given: Vec<u64> = (0..rows.num_rows() as u64).collect();
-        if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Insert)) {
-            let (stays, changed) = self.before_rows(triggers, Operation::Insert, (None, Some(rows.clone())), transaction).await?;
-            (rows, given) = (changed.unwrap_or(rows), staying(given, &stays));
-        }
+        let rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
         let updates = matches!(on.action, OnConflictAction::DoUpdate(_));
         let excluding = excluding_arbiters(&table, conflict_target.as_ref(), updates)?;
         let keys = match (&conflict_target, excluding.is_empty()) {
@@ -87,83 +108,163 @@ impl StatementContext {
             _ => arbiters(&table, self.unique_keys(&table)?, conflict_target.as_ref(), updates)?,
         };
         let keys: Vec<Arc<UniqueKey>> = keys.into_iter().map(Arc::new).collect();
-        let mut writer = self.writer(&table, "INSERT", transaction).await?.deferring();
-        // Also those that will meet a row.
-        writer.check(&rows)?;
-        let mut met = RoaringTreemap::new();
-        let mut written = Upserted::default();
-        match on.action {
-            OnConflictAction::DoNothing => {
-                for key in &keys {
-                    let found = self.meet(&target, &rows, key, vec![]).await?;
-                    met.extend(found.iter().flat_map(|batch| numbers(batch, 0)));
-                }
-                let mut excluded: HashMap<u64, Vec<u64>> = HashMap::new();
-                for constraint in excluding {
-                    for (row, other) in Box::pin(self.excluded_rows(&table, constraint, &rows, transaction)).await? {
-                        match other {
-                            Some(other) => excluded.entry(row).or_default().push(other),
-                            None => _ = met.insert(row),
-                        }
-                    }
-                }
-                met_among_themselves(&keys, &rows, &excluded, &mut met)?;
-            }
+        let (operations, update): (&[Operation], _) = match on.action {
+            OnConflictAction::DoNothing => (&[Operation::Insert], None),
             OnConflictAction::DoUpdate(update) => {
-                let key = keys.first().ok_or_else(|| SqlError::internal("ON CONFLICT DO UPDATE has no key"))?;
-                // Before anything is computed of them: what policies hide would show in an error.
-                if let Some(checks) =
-                    self.policy_checks((&table, target.view.as_deref()), PolicyCommand::Update, Checked::Conflicting).await?
-                {
-                    for batch in self.meet(&target, &rows, key, vec![]).await? {
-                        let found = batch.columns()[2..2 + table.columns.len()].to_vec();
-                        self.check_policies(Some(&checks), &update_delete::table_rows(&table.arrow_schema_nullable(), found)?).await?;
-                    }
+                (&[Operation::Insert, Operation::Update], Some(self.conflict_update(&target, &keys, update).await?))
+            }
+        };
+        let set = update.as_ref().map_or(&[][..], |update| update.columns.set());
+        let intent = Intent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
+        let begun = self.begin_change(&intent, whole, transaction).await?;
+        let change = self.table_change(&intent, begun, transaction).await?;
+        let mut upsert = Upsert { target, keys, excluding, change, written: Upserted::default() };
+        let mut next = 0;
+        for rows in slices(rows, upsert.change.rows_at_once()) {
+            // The numbers that the rows had when they were given.
+            let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
+            next += rows.num_rows() as u64;
+            let (rows, stays) = self.before_insert(&upsert.change, rows, transaction).await?;
+            if let Some(stays) = stays {
+                given = chosen_numbers(&given, &stays);
+            }
+            if rows.num_rows() > 0 {
+                Box::pin(self.upsert_rows(&mut upsert, update.as_ref(), (&rows, &given), transaction)).await?;
+            }
+        }
+        self.end_change(upsert.change, operations, transaction).await?;
+        Ok(upsert.written)
+    }
+
+    async fn conflict_update(&self, target: &Target, keys: &[Arc<UniqueKey>], update: DoUpdate) -> Result<ConflictUpdate, SqlError> {
+        let key = keys.first().cloned().ok_or_else(|| SqlError::internal("ON CONFLICT DO UPDATE has no key"))?;
+        let of_table = (&target.def, target.view.as_deref());
+        let of_met = self.policy_checks(of_table, PolicyCommand::Update, Checked::Conflicting).await?;
+        let of_new = self.policy_checks(of_table, PolicyCommand::Update, Checked::New).await?;
+        let (set, values) = actions(target, update)?;
+        Ok(ConflictUpdate { key, columns: self.changed_columns(&target.def, &set)?, values, of_met, of_new })
+    }
+
+    /// Inserts the rows that conflict with none, and does what the clause says about the others. `given` are the rows' numbers.
+    async fn upsert_rows(
+        &mut self,
+        upsert: &mut Upsert,
+        update: Option<&ConflictUpdate>,
+        (rows, given): (&RecordBatch, &[u64]),
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        // Also those that will meet a row.
+        upsert.change.check(rows)?;
+        let met = match (upsert.change.mode().is_row_by_row(), update) {
+            (false, None) => self.conflicting(upsert, rows, transaction).await?,
+            (false, Some(update)) => self.update_met(upsert, update, (rows, given), transaction).await?,
+            (true, _) if !self.conflicts_now(upsert, rows, transaction).await? => RoaringTreemap::new(),
+            (true, None) => return Ok(()),
+            (true, Some(update)) => {
+                // SET and WHERE are computed at the statement's snapshot. A row that is not in it was written by the statement or a trigger.
+                let met = self.update_met(upsert, update, (rows, given), transaction).await?;
+                return if met.is_empty() { Err(twice()) } else { Ok(()) };
+            }
+        };
+        let fresh = without(rows, &met)?;
+        if let Some(update) = update
+            && update.key.repeats(&fresh)?
+        {
+            return Err(twice());
+        }
+        self.write_new(&mut upsert.change, &fresh, transaction).await?;
+        upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), false);
+        Ok(())
+    }
+
+    /// The positions of the new rows that conflict with a row of the table or with an earlier new row.
+    async fn conflicting(&mut self, upsert: &Upsert, rows: &RecordBatch, transaction: &Transaction) -> Result<RoaringTreemap, SqlError> {
+        let mut met = RoaringTreemap::new();
+        for key in &upsert.keys {
+            let found = self.meet(&upsert.target, rows, key, vec![]).await?;
+            met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
+        }
+        let mut excluded: HashMap<u64, Vec<u64>> = HashMap::new();
+        for constraint in &upsert.excluding {
+            for (row, other) in Box::pin(self.excluded_rows(&upsert.target.def, *constraint, rows, transaction)).await? {
+                match other {
+                    Some(other) => excluded.entry(row).or_default().push(other),
+                    None => _ = met.insert(row),
                 }
-                let checks = self.policy_checks((&table, target.view.as_deref()), PolicyCommand::Update, Checked::New).await?;
-                let (set, more) = actions(&target, update)?;
-                let columns = self.changed_columns(&table, &set)?;
-                triggers.iter_mut().for_each(|triggers| triggers.setting(&set));
-                let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
-                let mut changed_by: Vec<(u64, u64)> = vec![];
-                for batch in self.meet(&target, &rows, key, more).await? {
-                    for (number, id) in numbers(&batch, 0).into_iter().zip(numbers(&batch, 1)) {
-                        met.insert(number);
-                        last_to_meet.entry(id).and_modify(|last| *last = number.max(*last)).or_insert(number);
-                    }
-                    let Some(Met { mut new, mut ids, mut before, mut after }) = change_met(&columns, &table, &batch, &mut writer)? else {
-                        continue;
-                    };
-                    if let Some(triggers) = triggers.as_ref().filter(|triggers| triggers.come_before(Operation::Update)) {
-                        let rows = (Some(before.clone()), Some(after.clone()));
-                        let (stays, changed) = self.before_rows(triggers, Operation::Update, rows, transaction).await?;
-                        writer.keep(ids.iter().zip(stays.iter()).filter(|(_, stays)| *stays != Some(true)).map(|(id, _)| *id));
-                        (new, ids) = (staying(new, &stays), staying(ids, &stays));
-                        (before, after) = (chosen(&before, &stays)?, changed.unwrap_or(after));
-                    }
-                    changed_by.extend(ids.into_iter().zip(new.iter().copied()));
-                    writer.effects.changed(&before, Some(&after))?;
-                    self.check_policies(checks.as_ref(), &after).await?;
-                    triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Update, Some(&before), Some(&after)));
-                    written.add(after, new.into_iter().map(|number| given[number as usize]), true);
+            }
+        }
+        met_among_themselves(&upsert.keys, rows, &excluded, &mut met)?;
+        Ok(met)
+    }
+
+    /// Whether one new row conflicts with the table as the statement and its triggers have left it so far.
+    async fn conflicts_now(&mut self, upsert: &Upsert, row: &RecordBatch, transaction: &Transaction) -> Result<bool, SqlError> {
+        let table = &upsert.target.def;
+        for key in &upsert.keys {
+            let wanted = key.columns(row)?;
+            if wanted.num_rows() > 0 && self.present(table, key, &wanted, transaction).await?.contains(&true) {
+                if transaction.certified_reads().is_some() {
+                    // Only what a plan reads is certified.
+                    self.meet(&upsert.target, row, key, vec![]).await?;
                 }
-                // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
-                let keeps_key = !key.positions.iter().any(|position| set.contains(position));
-                let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
-                if keeps_key && changed_by.iter().any(is_met_again) || key.repeats(&without(&rows, &met)?)? {
+                return Ok(true);
+            }
+        }
+        for constraint in &upsert.excluding {
+            let of_statement = self.cell.get();
+            self.cell.set(transaction.scope());
+            let excluded = Box::pin(self.excluded_rows(table, *constraint, row, transaction)).await;
+            self.cell.set(of_statement);
+            if !excluded?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Updates the rows that new ones meet. Gives the positions of those new rows.
+    async fn update_met(
+        &mut self,
+        Upsert { target, change, written, .. }: &mut Upsert,
+        ConflictUpdate { key, columns, values, of_met, of_new }: &ConflictUpdate,
+        (rows, given): (&RecordBatch, &[u64]),
+        transaction: &mut Transaction,
+    ) -> Result<RoaringTreemap, SqlError> {
+        let table = target.def.clone();
+        // Before anything is computed of them: what policies hide would show in an error.
+        if of_met.is_some() {
+            for batch in self.meet(target, rows, key, vec![]).await? {
+                let found = batch.columns()[2..2 + table.columns.len()].to_vec();
+                self.check_policies(of_met.as_ref(), &update_delete::table_rows(&table.arrow_schema_nullable(), found)?).await?;
+            }
+        }
+        let mut met = RoaringTreemap::new();
+        let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
+        let mut changed_by: Vec<(u64, u64)> = vec![];
+        for batch in self.meet(target, rows, key, values.clone()).await? {
+            for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
+                if change.mode().is_row_by_row() && transaction.current_id(table.id, id).is_none() {
                     return Err(twice());
                 }
+                met.insert(number);
+                last_to_meet.entry(id).and_modify(|last| *last = number.max(*last)).or_insert(number);
             }
+            let Some((mut new, changed)) = change_met(columns, &table, &batch, change, transaction)? else { continue };
+            let (changed, stays) = self.before_change(change, changed, transaction).await?;
+            if let Some(stays) = stays {
+                new = chosen_numbers(&new, &stays);
+            }
+            changed_by.extend(changed.ids.iter().copied().zip(new.iter().copied()));
+            if let Some(after) = &changed.after {
+                self.check_policies(of_new.as_ref(), after).await?;
+            }
+            let after = self.write_changed(change, changed, transaction).await?;
+            written.add(after, new.into_iter().map(|number| given[number as usize]), true);
         }
-        let fresh = without(&rows, &met)?;
-        triggers.iter_mut().for_each(|triggers| triggers.note(Operation::Insert, None, Some(&fresh)));
-        written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| given), false);
-        for batch in &written.rows {
-            writer.push(batch.clone()).await?;
-        }
-        self.finish_write(&table, writer, "INSERT", transaction).await?;
-        self.end_triggers(triggers, &operations, transaction).await?;
-        Ok(written)
+        // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
+        let keeps_key = !key.positions.iter().any(|position| columns.set().contains(position));
+        let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
+        if keeps_key && changed_by.iter().any(is_met_again) { Err(twice()) } else { Ok(met) }
     }
 
     /// The target's rows that have a new row's key: new row's number, row id, the target's columns, `more`.
@@ -356,17 +457,14 @@ fn actions(target: &Target, update: DoUpdate) -> Result<(Vec<usize>, Vec<Expr>),
     Ok((set, more))
 }
 
-/// Rows that new ones have met, and what becomes of them.
-struct Met {
-    /// The numbers of the new ones.
-    new: Vec<u64>,
-    ids: Vec<u64>,
-    before: RecordBatch,
-    after: RecordBatch,
-}
-
-/// Takes away the rows that a batch of [`StatementContext::meet`] found, for others in their places.
-fn change_met(columns: &ChangedColumns, table: &TableDef, found: &RecordBatch, writer: &mut TableWriter) -> Result<Option<Met>, SqlError> {
+/// Takes the rows that a batch of [`StatementContext::meet`] found and WHERE accepts: the numbers of the new rows, and the changes.
+fn change_met(
+    columns: &ChangedColumns,
+    table: &TableDef,
+    found: &RecordBatch,
+    change: &mut TableChange,
+    transaction: &Transaction,
+) -> Result<Option<(Vec<u64>, ChangedRows)>, SqlError> {
     let width = table.columns.len();
     let wanted = found.column(2 + width);
     let wanted = wanted.as_boolean_opt().ok_or_else(|| SqlError::new("42804", "argument of WHERE must be type boolean"))?;
@@ -375,9 +473,9 @@ fn change_met(columns: &ChangedColumns, table: &TableDef, found: &RecordBatch, w
     if found.num_rows() == 0 {
         return Ok(None);
     }
-    let (new, ids) = (numbers(&found, 0), numbers(&found, 1));
+    let (new, ids) = (row_ids(&found, 0), row_ids(&found, 1));
     for id in &ids {
-        if writer.delete([*id]) == 0 {
+        if !change.take(*id, Operation::Update, transaction)? {
             return Err(twice());
         }
     }
@@ -385,22 +483,12 @@ fn change_met(columns: &ChangedColumns, table: &TableDef, found: &RecordBatch, w
     let keep: Vec<usize> = (1..2 + width).chain(3 + width..found.num_columns()).collect();
     let found = found.project(&keep).map_err(|e| SqlError::internal(e.to_string()))?;
     let before = update_delete::table_rows(&table.arrow_schema_nullable(), found.columns()[1..=width].to_vec())?;
-    let after = columns.replaced(&found)?;
-    Ok(Some(Met { new, ids, before, after }))
-}
-
-/// The numbers of the rows that triggers have not left out.
-fn staying(numbers: Vec<u64>, stays: &BooleanArray) -> Vec<u64> {
-    numbers.into_iter().zip(stays).filter(|(_, stays)| *stays == Some(true)).map(|(number, _)| number).collect()
+    Ok(Some((new, ChangedRows { ids, before, after: Some(columns.replaced(&found)?) })))
 }
 
 fn twice() -> SqlError {
     SqlError::new("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
-}
-
-fn numbers(batch: &RecordBatch, column: usize) -> Vec<u64> {
-    batch.column(column).as_primitive::<Int64Type>().values().iter().map(|n| *n as u64).collect()
 }
 
 pub(crate) fn numbered(rows: &RecordBatch) -> Result<RecordBatch, SqlError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array};
-use arrow::compute::{cast, filter_record_batch, take_record_batch};
+use arrow::compute::{cast, take_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
@@ -139,12 +139,6 @@ impl StatementContext {
         }
         Ok(spread)
     }
-}
-
-/// Those of the rows that are marked, and the others.
-pub(crate) fn parted(rows: &RecordBatch, marked: &BooleanArray) -> Result<(RecordBatch, RecordBatch), SqlError> {
-    let others = arrow::compute::not(marked).map_err(arrow_error)?;
-    Ok((filter_record_batch(rows, marked).map_err(arrow_error)?, filter_record_batch(rows, &others).map_err(arrow_error)?))
 }
 
 /// 23514.

@@ -17,7 +17,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::key_effects::KeyEffects;
 use crate::dml::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, NewSegment, SEGMENT_BYTES_MAX, take_rows, upload};
-use crate::dml::partition_rows::{Place, parted};
+use crate::dml::partition_rows::Place;
 use crate::execution::held_rows::HeldRows;
 use crate::planner::domain_checks::DomainChecks;
 use crate::table::page_reader::PageColumns;
@@ -89,8 +89,6 @@ pub(crate) struct TableWriter {
     deferred: Option<Vec<(usize, RecordBatch, bool, usize)>>,
     /// By unique key: the new rows' keys, when it is checked at the end of the transaction.
     unchecked: Vec<Option<Vec<RecordBatch>>>,
-    /// Rows that belong to another partition, where the statement takes them there.
-    astray: Option<Vec<RecordBatch>>,
 }
 
 /// What a statement has written.
@@ -103,8 +101,6 @@ pub(crate) struct Finished {
     pub(crate) effects: KeyEffects,
     /// What is left to unique keys that are checked at the end of the transaction: their names, and new rows' keys.
     pub(crate) waiting: Vec<(String, Vec<RecordBatch>)>,
-    /// Rows that belong to another partition.
-    pub(crate) astray: Vec<RecordBatch>,
 }
 
 impl TableWriter {
@@ -112,7 +108,6 @@ impl TableWriter {
         TableWriter {
             unchanged: vec![false; target.keys.len()],
             unchecked: vec![None; target.keys.len()],
-            astray: None,
             keys: target.keys.clone(),
             schema: target.table.arrow_schema(),
             gone: RoaringTreemap::new(),
@@ -147,7 +142,7 @@ impl TableWriter {
     /// The statement deletes rows, by the ids that a scan of the transaction's scope gave; how many of them it had not deleted before,
     /// in another of its parts either.
     pub(crate) fn delete(&mut self, ids: impl IntoIterator<Item = u64>) -> u64 {
-        ids.into_iter().filter(|id| !self.write.deleted.contains(*id) && self.gone.insert(*id)).count() as u64
+        ids.into_iter().filter(|id| !self.write.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
     }
 
     /// How many rows the statement deletes or replaces.
@@ -164,10 +159,6 @@ impl TableWriter {
 
     /// Takes rows in the table's schema. Waits while an earlier segment is being written.
     pub(crate) async fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
-        let rows = match &mut self.astray {
-            Some(astray) => staying(&self.target, rows, astray)?,
-            None => rows,
-        };
         if rows.num_rows() == 0 {
             return Ok(());
         }
@@ -196,10 +187,9 @@ impl TableWriter {
         check_constraints(&self.target, rows)
     }
 
-    /// For an UPDATE of a whole table of which this is a partition: rows may become another's.
-    pub(crate) fn letting_go(mut self) -> TableWriter {
-        self.astray = Some(vec![]);
-        self
+    /// Where the rows go, and what they are checked against.
+    pub(crate) fn target(&self) -> &Arc<WriteTarget> {
+        &self.target
     }
 
     /// Memory of the rows that wait to be written.
@@ -260,7 +250,6 @@ impl TableWriter {
             write: std::mem::take(&mut self.write),
             rows: self.rows,
             effects: std::mem::take(&mut self.effects),
-            astray: self.astray.take().unwrap_or_default(),
         })
     }
 
@@ -352,7 +341,7 @@ impl TableWriter {
         }
         let committed = &self.target.committed;
         let mut deleted = committed.deleted.clone();
-        deleted.extend(self.write.deleted.iter().map(RowId));
+        deleted.add(&self.write.deleted);
         for segment in &self.write.segments[..segments] {
             if let Some(detail) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
                 return Err(key.violation(table, detail));
@@ -438,19 +427,6 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
         }
     }
     Ok(())
-}
-
-/// The rows that belong to the partition; the others are put aside.
-fn staying(target: &WriteTarget, mut rows: RecordBatch, astray: &mut Vec<RecordBatch>) -> Result<RecordBatch, SqlError> {
-    for place in &target.checks.places {
-        let fits = place.fits(&rows)?;
-        if fits.true_count() < rows.num_rows() {
-            let (stay, go) = parted(&rows, &fits)?;
-            astray.push(go);
-            rows = stay;
-        }
-    }
-    Ok(rows)
 }
 
 /// 23514.

@@ -2,7 +2,7 @@
 //!
 //! Who writes rows asks [`StatementContext::triggers`] once for a statement, and for most tables there are none. BEFORE triggers see each row before
 //! it is written and may change it or leave it out; INSTEAD OF triggers see it in its stead. What AFTER triggers are to see waits until the statement's
-//! rows are the transaction's, and what deferred ones are, until its end ([`crate::dml::deferred_constraints`]).
+//! rows are the transaction's ([`crate::dml::statement_end`]), and what deferred ones are, until its end ([`crate::dml::deferred_constraints`]).
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, ObjectName, UnaryOperator};
-use quire_types::{Catalog, ColumnId, FunctionBody, FunctionDef, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
+use quire_types::{Catalog, ColumnId, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
@@ -65,20 +65,30 @@ impl Triggers {
         self.all.iter().filter(fires).cloned().collect()
     }
 
-    /// These columns are set.
-    pub(crate) fn setting(&mut self, set: &[usize]) {
-        self.set = set.to_vec();
-    }
-
     /// Whether one may change rows before they are written, or leave some out.
     pub(crate) fn come_before(&self, operation: Operation) -> bool {
         !self.of(self.first, true, operation).is_empty()
     }
 
-    /// Whether one that sees rows first may look at what a statement has written so far.
-    pub(crate) fn look_at_rows(&self, operation: Operation, catalog: &Catalog) -> bool {
-        let function = |trigger: &Arc<TriggerDef>| catalog.functions.get(trigger.function).cloned();
-        self.of(self.first, true, operation).iter().filter_map(function).any(|function| looks_at_rows(&function, catalog))
+    /// The triggers that fire before each row of these operations, or instead of it.
+    pub(crate) fn before_row(&self, operations: &[Operation]) -> Vec<Arc<TriggerDef>> {
+        operations.iter().flat_map(|operation| self.of(self.first, true, *operation)).collect()
+    }
+
+    /// Whether a trigger fires for each row of an operation, before or after it.
+    pub(crate) fn fire_for_rows(&self, operation: Operation) -> bool {
+        self.all.iter().any(|trigger| trigger.for_each_row && fires_for(trigger.events, operation))
+    }
+
+    /// The triggers that fire before a statement with these operations.
+    pub(crate) fn before_statement(&self, operations: &[Operation]) -> Vec<Arc<TriggerDef>> {
+        operations.iter().flat_map(|operation| self.of(TriggerTiming::Before, false, *operation)).collect()
+    }
+
+    /// The same triggers, with the rows that have been recorded so far. These triggers keep none of those rows.
+    pub(crate) fn take_events(&mut self) -> Triggers {
+        let changed = std::mem::take(&mut self.changed);
+        Triggers { table: self.table.clone(), all: self.all.clone(), set: self.set.clone(), first: self.first, changed }
     }
 
     /// Those for each row: a statement's own are of the table that it names.
@@ -89,7 +99,8 @@ impl Triggers {
 
     /// Rows have been written: as they were, and as they are.
     pub(crate) fn note(&mut self, operation: Operation, old: Option<&RecordBatch>, new: Option<&RecordBatch>) {
-        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) {
+        let comes_after = |trigger: &Arc<TriggerDef>| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation);
+        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.all.iter().any(comes_after) {
             self.changed.push(RowEvents { operation, old: old.cloned(), new: new.cloned() });
         }
     }
@@ -103,17 +114,22 @@ impl Triggers {
     }
 }
 
-/// Whether a function has a query, or calls another that may have one. It is told by its words: one too many costs time, and nothing else.
-fn looks_at_rows(function: &FunctionDef, catalog: &Catalog) -> bool {
-    let FunctionBody::Text(body) = &function.body else { return true };
-    let words = body.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).map(str::to_lowercase);
-    let words: Vec<String> = words.collect();
-    let queries = |at: usize| match words[at].as_str() {
-        "from" => at == 0 || words[at - 1] != "distinct",
-        "table" | "execute" | "perform" | "call" => true,
-        _ => false,
+/// Joins runs of single rows with one operation, so that a trigger's function and its transition tables get them in batches.
+fn in_batches(changed: Vec<RowEvents>, table: &TableDef) -> Result<Vec<RowEvents>, SqlError> {
+    /// As many rows as a batch of a query has.
+    const ROWS_MAX: usize = 8192;
+    let schema = table.arrow_schema_nullable();
+    let joined = |rows: Vec<&RecordBatch>| (!rows.is_empty()).then(|| concat_batches(&schema, rows)).transpose().map_err(internal);
+    let runs = changed.chunk_by(|one, next| one.operation == next.operation && one.rows() == 1 && next.rows() == 1);
+    let join = |run: &[RowEvents]| match run {
+        [events] => Ok(events.clone()),
+        _ => Ok(RowEvents {
+            operation: run[0].operation,
+            old: joined(run.iter().filter_map(|events| events.old.as_ref()).collect())?,
+            new: joined(run.iter().filter_map(|events| events.new.as_ref()).collect())?,
+        }),
     };
-    (0..words.len()).any(queries) || catalog.functions.0.values().any(|other| words.contains(&other.name.to_lowercase()))
+    runs.flat_map(|run| run.chunks(ROWS_MAX)).map(join).collect()
 }
 
 /// Triggers on a table that are on for a session.
@@ -225,12 +241,10 @@ impl StatementContext {
     ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
         let mut kept: Vec<bool> = vec![true; events.rows()];
         for trigger in all {
-            let before = transaction.write_mark(triggers.table.id);
-            let fired = Box::pin(self.fire(&triggers.table, trigger, &events, vec![], transaction)).await?;
-            if before != transaction.write_mark(triggers.table.id) {
-                let message = format!("trigger \"{}\" changes rows of its own table before the statement does", trigger.name);
-                return Err(SqlError::unsupported(message).with_hint("Use an AFTER trigger."));
+            if events.rows() == 0 {
+                break;
             }
+            let fired = Box::pin(self.fire(&triggers.table, trigger, &events, vec![], transaction)).await?;
             let Some((stays, changed)) = fired else { continue };
             let mut left = stays.iter();
             kept.iter_mut().filter(|kept| **kept).for_each(|kept| *kept = left.next().flatten() == Some(true));
@@ -246,14 +260,13 @@ impl StatementContext {
     }
 
     /// Those after it, of rows and of the statement. The transaction has its rows.
-    pub(crate) async fn end_triggers(
+    pub(super) async fn fire_after(
         &mut self,
-        triggers: Option<Triggers>,
+        mut triggers: Triggers,
         operations: &[Operation],
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        let Some(mut triggers) = triggers else { return Ok(()) };
-        let changed = std::mem::take(&mut triggers.changed);
+        let changed = in_batches(std::mem::take(&mut triggers.changed), &triggers.table)?;
         for events in &changed {
             let (mut now, mut later) = (vec![], vec![]);
             for trigger in triggers.of(TriggerTiming::After, true, events.operation) {

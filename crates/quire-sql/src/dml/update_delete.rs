@@ -7,7 +7,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray};
-use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Int64Type, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::error::DataFusionError;
@@ -22,13 +21,15 @@ use quire_walk::visit_expressions_mut;
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
-use crate::dml::generated_columns::{StoredColumns, stored_positions};
+use crate::dml::change_start::{Intent, WriteMode};
+use crate::dml::generated_columns::StoredColumns;
 use crate::dml::point_statements::RowsByKey;
 use crate::dml::policy_checks::{Checked, PolicyChecks};
 use crate::dml::returning::{Replaced, Returning, Written};
 use crate::dml::returning_from::relations;
 use crate::dml::set_clause::{apart, assigned};
-use crate::dml::triggers::{Triggers, chosen};
+use crate::dml::table_change::{ChangedRows, TableChange};
+use crate::dml::triggers::chosen;
 use crate::names::planner_schema::{PlannerSchema, ViewRows};
 use crate::names::resolver::Resolver;
 use crate::names::updatable_views::{ChangedRelation, ChangedView};
@@ -41,6 +42,7 @@ use crate::syntax::identifiers::fold;
 use crate::syntax::tokens_only::is_only;
 use crate::syntax::user_calls::calls_function;
 use crate::syntax::{bound_parameters, queries};
+use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 use crate::values::{self, Home};
@@ -63,8 +65,8 @@ pub(crate) struct RowChange {
     is_users: bool,
     /// By which the statement names the table.
     view: Option<Arc<ChangedView>>,
-    /// It is a part of a change of a table above.
-    is_part: bool,
+    /// The mode of the change of a table above, if this is a part of one.
+    whole: Option<WriteMode>,
 }
 
 impl RowChange {
@@ -78,7 +80,7 @@ impl RowChange {
     ) -> RowChange {
         let (query, joined_at) = target.query(others, selection, values, false);
         let Target { def: table, alias, .. } = target;
-        RowChange { table, alias, query, row: None, set, returning: None, joined_at, is_users: false, view: None, is_part: false }
+        RowChange { table, alias, query, row: None, set, returning: None, joined_at, is_users: false, view: None, whole: None }
     }
 
     /// The table that changes.
@@ -97,8 +99,8 @@ impl RowChange {
     }
 
     /// As a part of a change of a table above, whose policies and statement triggers count.
-    pub(crate) fn of_part(self) -> RowChange {
-        RowChange { is_users: false, is_part: true, ..self }
+    pub(crate) fn of_part(self, whole: WriteMode) -> RowChange {
+        RowChange { is_users: false, whole: Some(whole), ..self }
     }
 
     /// With queries that the statement reads by name.
@@ -135,7 +137,7 @@ impl StatementContext {
         let joins = returning.is_some() && !others.is_empty();
         let (query, joined_at) = target.query(others, selection, values, joins);
         let Target { def: table, alias, view, .. } = target;
-        Ok(RowChange { table, alias, query, row, set: Some(set), returning, joined_at, is_users: true, view, is_part: false })
+        Ok(RowChange { table, alias, query, row, set: Some(set), returning, joined_at, is_users: true, view, whole: None })
     }
 
     /// What a DELETE does, at the current scope.
@@ -166,7 +168,7 @@ impl StatementContext {
         let joins = returning.is_some() && !others.is_empty();
         let (query, joined_at) = target.query(others, selection, vec![], joins);
         let Target { def: table, alias, view, .. } = target;
-        Ok(RowChange { table, alias, query, row, set: None, returning, joined_at, is_users: true, view, is_part: false })
+        Ok(RowChange { table, alias, query, row, set: None, returning, joined_at, is_users: true, view, whole: None })
     }
 
     /// What a statement changes, with those of its rows that policies leave to it.
@@ -211,7 +213,7 @@ impl StatementContext {
 
     /// Finds the rows, and records what becomes of them.
     pub(crate) async fn change_rows(&mut self, change: RowChange, transaction: &mut Transaction) -> Result<Written, SqlError> {
-        let RowChange { table, alias, query, row, set, returning, joined_at, is_users, view, is_part } = change;
+        let RowChange { table, alias, query, row, set, returning, joined_at, is_users, view, whole } = change;
         // What does not plan here is told so by the planner, with its place in the text.
         let certified = self.cell.get().reads.is_some();
         let row = row
@@ -243,7 +245,7 @@ impl StatementContext {
             Some(_) if is_users => self.policy_checks((&table, view.as_deref()), PolicyCommand::Update, Checked::New).await?,
             _ => None,
         };
-        self.change_found(&table, set.as_deref(), found, Around { returning, policies, view, is_part }, transaction).await
+        self.change_found(&table, set.as_deref(), found, Around { returning, policies, view, whole }, transaction).await
     }
 
     /// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
@@ -252,75 +254,48 @@ impl StatementContext {
         table: &Arc<TableDef>,
         set: Option<&[usize]>,
         mut found: impl Stream<Item = Result<RecordBatch, DataFusionError>> + Unpin,
-        Around { returning, policies, view, is_part }: Around,
+        Around { returning, policies, view, whole }: Around,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
-        let what = if set.is_some() { "UPDATE" } else { "DELETE" };
-        let touched: Vec<usize> = match set {
-            Some(set) => set.iter().copied().chain(stored_positions(table)).collect(),
-            None => vec![],
-        };
-        let operation = if set.is_some() { Operation::Update } else { Operation::Delete };
-        let mut triggers = self.triggers(table, set.unwrap_or_default(), transaction)?;
-        if is_part {
-            triggers = triggers.map(Triggers::of_rows);
-        }
-        self.begin_triggers(triggers.as_ref(), &[operation], transaction).await?;
-        // One before the rows may set any column.
-        let comes_before = triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation));
-        let writer = self.writer(table, what, transaction).await?;
-        let mut writer = if comes_before { writer.deferring() } else { writer.replacing(&touched) };
-        if is_part {
-            writer = writer.letting_go();
-        }
-        let changed = match set {
-            Some(set) => Some(self.changed_columns(table, set)?),
-            None => None,
-        };
+        let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
+        let (parts, operations) = (std::slice::from_ref(table), [operation]);
+        let intent = Intent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
+        let begun = self.begin_change(&intent, whole, transaction).await?;
+        let mut change = self.table_change(&intent, begun, transaction).await?;
+        let changed = set.map(|set| self.changed_columns(table, set)).transpose()?;
         let schema = table.arrow_schema_nullable();
         let (mut count, mut shown) = (0, vec![]);
         while let Some(batch) = found.next().await {
-            let batch = batch.map_err(datafusion_error)?;
-            // A join may find a row several times: as in Postgres, one of the matches counts.
-            let ids = batch.column(0).as_primitive::<Int64Type>();
-            let first: BooleanArray = ids.values().iter().map(|id| Some(writer.delete([*id as u64]) == 1)).collect();
-            let batch = filter_record_batch(&batch, &first).map_err(|e| SqlError::internal(e.to_string()))?;
-            if batch.num_rows() == 0 {
-                continue;
-            }
-            let mut batch = batch;
-            let mut before = table_rows(&schema, batch.columns()[1..=table.columns.len()].to_vec())?;
-            let mut after = changed.as_ref().map(|changed| changed.replaced(&batch)).transpose()?;
-            if let Some(triggers) = triggers.as_ref().filter(|_| comes_before) {
-                let (stays, changed) = self.before_rows(triggers, operation, (Some(before.clone()), after), transaction).await?;
-                let left = batch.column(0).as_primitive::<Int64Type>().values().iter().zip(stays.iter());
-                writer.keep(left.filter(|(_, stays)| *stays != Some(true)).map(|(id, _)| *id as u64));
-                (batch, before, after) = (chosen(&batch, &stays)?, chosen(&before, &stays)?, changed);
-            }
-            count += batch.num_rows() as u64;
-            triggers.iter_mut().for_each(|triggers| triggers.note(operation, Some(&before), after.as_ref()));
-            let rows = match after {
-                Some(after) => {
-                    self.check_policies(policies.as_ref(), &after).await?;
-                    writer.effects.changed(&before, Some(&after))?;
-                    after
+            for batch in slices(batch.map_err(datafusion_error)?, change.rows_at_once()) {
+                let mut batch = taken(&batch, operation, &mut change, transaction)?;
+                if batch.num_rows() == 0 {
+                    continue;
                 }
-                None => {
-                    writer.effects.changed(&before, None)?;
-                    before
+                let before = table_rows(&schema, batch.columns()[1..=table.columns.len()].to_vec())?;
+                let after = changed.as_ref().map(|changed| changed.replaced(&batch)).transpose()?;
+                let (rows, stays) =
+                    self.before_change(&mut change, ChangedRows { ids: row_ids(&batch, 0), before, after }, transaction).await?;
+                if let Some(stays) = stays {
+                    batch = chosen(&batch, &stays)?;
                 }
-            };
-            if changed.is_some() {
-                writer.push(rows.clone()).await?;
-                self.check_options(view.as_deref(), &rows).await?;
-            }
-            if let Some(returning) = &returning {
-                let rows = returning.shown(&self.as_shown(view.as_deref(), &rows).await?, &batch)?;
-                self.engine.held_rows.push(&mut shown, rows)?;
+                if let Some(after) = &rows.after {
+                    self.check_policies(policies.as_ref(), after).await?;
+                }
+                let rows = self.write_changed(&mut change, rows, transaction).await?;
+                if rows.num_rows() == 0 {
+                    continue;
+                }
+                count += rows.num_rows() as u64;
+                if changed.is_some() {
+                    self.check_options(view.as_deref(), &rows).await?;
+                }
+                if let Some(returning) = &returning {
+                    let rows = returning.shown(&self.as_shown(view.as_deref(), &rows).await?, &batch)?;
+                    self.engine.held_rows.push(&mut shown, rows)?;
+                }
             }
         }
-        self.finish_write(table, writer, what, transaction).await?;
-        self.end_triggers(triggers, &[operation], transaction).await?;
+        self.end_change(change, &operations, transaction).await?;
         Ok(Written { what, count, returning: returning.map(|returning| (returning, shown)) })
     }
 
@@ -364,6 +339,17 @@ impl StatementContext {
     }
 }
 
+/// The found rows that the statement has not changed yet. A join may find a row several times: as in Postgres, one of the matches counts.
+fn taken(found: &RecordBatch, operation: Operation, change: &mut TableChange, transaction: &Transaction) -> Result<RecordBatch, SqlError> {
+    let first = row_ids(found, 0).into_iter().map(|id| change.take(id, operation, transaction).map(Some));
+    chosen(found, &first.collect::<Result<BooleanArray, _>>()?)
+}
+
+/// A column of row ids, or of other numbers that are not negative.
+pub(crate) fn row_ids(found: &RecordBatch, column: usize) -> Vec<u64> {
+    found.column(column).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
+}
+
 /// What a statement says of the rows that it changes.
 #[derive(Default)]
 pub(crate) struct Around {
@@ -372,8 +358,8 @@ pub(crate) struct Around {
     pub(crate) policies: Option<PolicyChecks>,
     /// The view by which it names the table.
     pub(crate) view: Option<Arc<ChangedView>>,
-    /// The table is a part of one that it names.
-    pub(crate) is_part: bool,
+    /// The mode of the statement, if the table is a part of the one that the statement names.
+    pub(crate) whole: Option<WriteMode>,
 }
 
 /// New versions of rows.

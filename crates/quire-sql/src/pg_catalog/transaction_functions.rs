@@ -14,7 +14,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::StorageClient;
 use quire_scan::OWN_BATCH_ROWS;
-use quire_types::{TableId, TxnId};
+use quire_types::{RowId, TableId, TxnId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -69,7 +69,7 @@ fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<i64, SqlE
     let not_there = || SqlError::new("24000", format!("cursor \"{cursor}\" is not positioned on a row"));
     let id = *place.ids.lock().get(at).ok_or_else(not_there)?;
     // Its new version is another row, and rows that the transaction has just written have no lasting ids.
-    if id as u64 >= OWN_BATCH_ROWS || scope.own.get(&table).is_some_and(|own| own.deleted.contains(id as u64)) {
+    if id as u64 >= OWN_BATCH_ROWS || scope.own.get(&table).is_some_and(|own| own.deleted.contains(RowId(id as u64))) {
         let what = format!("WHERE CURRENT OF a row of \"{called}\" that the transaction itself has written or changed");
         return Err(SqlError::unsupported(what).with_hint("Name the row by its key."));
     }

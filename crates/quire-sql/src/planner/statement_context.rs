@@ -1,6 +1,7 @@
 //! What a statement of a session runs with, whatever kind it is: the node's engine, the planner's state, the snapshot, the settings.
 
-use std::sync::Arc;
+use std::any::Any;
+use std::sync::{Arc, Weak};
 
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::SendableRecordBatchStream;
@@ -44,6 +45,8 @@ pub(crate) struct StatementContext {
     pub(crate) selected: Vec<TableId>,
     /// Rows that the UPDATE under way has taken out of a partition, as that has them: they belong to others.
     pub(crate) astray: Vec<(Arc<TableDef>, RecordBatch)>,
+    /// What the parts of the statement under way leave for its end. The statement owns the queue, whose type `dml::statement_end` has.
+    pub(crate) end_queue: Option<Weak<dyn Any + Send + Sync>>,
     /// Whether the statement runs in a transaction block.
     pub(crate) is_in_block: bool,
     /// How many functions have called each other for it to run.
@@ -92,6 +95,7 @@ impl StatementContext {
             options,
             selected: vec![],
             astray: vec![],
+            end_queue: None,
             is_in_block: false,
             depth: 0,
             callee: None,

@@ -80,7 +80,7 @@ impl Lookup<'_> {
     }
 
     fn is_deleted(&self, id: u64) -> bool {
-        self.view.deleted.contains(RowId(id)) || self.own.deleted.contains(id)
+        self.view.deleted.contains(RowId(id)) || self.own.deleted.contains(RowId(id))
     }
 
     /// Takes rows out of columns.

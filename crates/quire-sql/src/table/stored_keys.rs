@@ -208,7 +208,7 @@ impl UniqueKey {
             }
         }
         let mut deleted = committed.deleted.clone();
-        deleted.extend(own.deleted.iter().map(RowId));
+        deleted.add(&own.deleted);
         let (segments, runs) = match own.truncated {
             true => (&[][..], vec![]),
             false => (committed.segments.as_slice(), source.delta_runs(table, committed, *lsn).await.map_err(scan_error)?),

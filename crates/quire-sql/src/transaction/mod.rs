@@ -14,6 +14,7 @@ pub(crate) mod notifications;
 pub(crate) mod old_snapshots;
 pub(crate) mod open_sessions;
 pub(crate) mod pending_write;
+pub(crate) mod pinned_ids;
 pub(crate) mod progress;
 pub(crate) mod references;
 pub(crate) mod restricted_settings;

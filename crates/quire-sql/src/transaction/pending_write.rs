@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use arrow::array::BooleanArray;
+use arrow::array::{BooleanArray, BooleanBufferBuilder};
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{KeyAssert, RowId, RowIds, SegmentMeta, TableId, TableWrite, bytes_of_rows, compact};
+use quire_types::{KeyAssert, RowId, RowIds, RowSet, SegmentMeta, TableId, TableWrite, bytes_of_rows, compact};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::execution::held_rows::HeldRows;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::pinned_ids::{IdPin, PinnedIds, PinnedRow};
 
 /// Keys that a commit names one by one; more, and it claims the whole table (`all_keys`). 64 Ki hashes are 1 MiB of log.
 pub(crate) const KEYS_MAX: usize = 65_536;
@@ -36,7 +37,7 @@ pub(crate) struct PendingWrite {
     /// Uploaded segments; row ids from [`OWN_SEGMENT_ROWS`] on.
     pub(crate) segments: Vec<Arc<SegmentMeta>>,
     /// Deleted rows: committed ones, and rows of `segments`.
-    pub(crate) deleted: Arc<RoaringTreemap>,
+    pub(crate) deleted: RowSet,
     pub(crate) keys: Vector<KeyAssert>,
     pub(crate) all_keys: bool,
     /// Keys of the table that foreign keys of rows elsewhere point at.
@@ -44,6 +45,8 @@ pub(crate) struct PendingWrite {
     pub(crate) all_key_reads: bool,
     /// Every row was looked at, for a new constraint.
     pub(crate) unwritten: bool,
+    /// Ids of rows in `batches` that statements under way still use.
+    pub(crate) pinned: PinnedIds,
 }
 
 impl PendingWrite {
@@ -54,6 +57,26 @@ impl PendingWrite {
             used_up: self.used_up,
             segments: self.segments.clone(),
             deleted: self.deleted.clone(),
+        }
+    }
+
+    /// Keeps the ids that the rows have now usable for [`PendingWrite::current_id`].
+    pub(crate) fn pin_ids(&mut self, pin: &IdPin) {
+        let rows = self.batch_rows() as u64;
+        self.pinned.add(pin, OWN_BATCH_ROWS + self.used_up, rows);
+    }
+
+    /// False after a TRUNCATE, which forgets all pins.
+    pub(crate) fn is_pinned_by(&self, pin: &IdPin) -> bool {
+        self.pinned.has(pin)
+    }
+
+    /// The id that a row has now, by a pinned id or a current one; `None` when the transaction has deleted or replaced the row.
+    pub(crate) fn current_id(&self, id: u64) -> Option<u64> {
+        match self.pinned.find(id) {
+            Some(PinnedRow::At(position)) => Some(OWN_BATCH_ROWS + self.used_up + position),
+            Some(PinnedRow::Deleted) => None,
+            None => (!self.deleted.contains(RowId(id))).then_some(id),
         }
     }
 
@@ -113,27 +136,31 @@ impl PendingWrite {
 
     /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave. `held_rows` counts the batches that are copied.
     pub(crate) fn delete(&mut self, rows: &RoaringTreemap, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
-        let mut stored = rows.clone();
-        stored.remove_range(OWN_BATCH_ROWS..);
         let own = rows.iter().rev().take_while(|id| *id >= OWN_BATCH_ROWS);
         let own: Option<Vec<u64>> = own.map(|id| (id - OWN_BATCH_ROWS).checked_sub(self.used_up)).collect();
         let own = own.ok_or_else(|| SqlError::internal("a row has moved that a statement was to change"))?;
-        *Arc::make_mut(&mut self.deleted) |= &stored;
+        self.deleted.extend(rows.iter().take_while(|id| *id < OWN_BATCH_ROWS).map(RowId));
         if own.is_empty() {
             return Ok(());
         }
         let gone: RoaringTreemap = own.into_iter().rev().collect();
-        let (mut first, mut gone_before) = (0, 0);
-        for batch in std::mem::take(&mut self.batches) {
+        self.pinned.delete(&gone);
+        // A statement that deletes its rows one by one would copy a large batch for each of them.
+        let slice_rows_max = if gone.len() == 1 && !self.pinned.is_empty() { JOINED_ROWS_MAX } else { usize::MAX };
+        let (mut first, mut gone) = (0, gone.iter().peekable());
+        for batch in std::mem::take(&mut self.batches).into_iter().flat_map(|batch| slices(batch, slice_rows_max)) {
             let positions = first..first + batch.num_rows() as u64;
             first = positions.end;
-            let gone_here = positions.end.checked_sub(1).map_or(0, |last| gone.rank(last)) - gone_before;
-            gone_before += gone_here;
-            if gone_here == 0 {
+            if gone.peek().is_none_or(|position| !positions.contains(position)) {
                 self.batches.push(batch);
                 continue;
             }
-            let live: BooleanArray = positions.map(|position| Some(!gone.contains(position))).collect();
+            let mut live = BooleanBufferBuilder::new(batch.num_rows());
+            live.append_n(batch.num_rows(), true);
+            while let Some(position) = gone.next_if(|position| positions.contains(position)) {
+                live.set_bit((position - positions.start) as usize, false);
+            }
+            let live = BooleanArray::new(live.finish(), None);
             let left = filter_record_batch(&batch, &live).map_err(arrow_error)?;
             self.batch_bytes = self.batch_bytes.saturating_sub(bytes_of_rows(&batch) - bytes_of_rows(&left));
             if left.num_rows() > 0 {
@@ -196,8 +223,8 @@ impl PendingWrite {
             row_count,
             rows: encode(&self.batches).map_err(|e| SqlError::internal(format!("cannot encode rows: {e}")))?,
             segments: self.segments.iter().map(|s| s.as_ref().clone()).collect(),
-            deletes: self.deleted.iter().take_while(|id| *id < OWN_SEGMENT_ROWS).map(RowId).collect(),
-            segment_deletes: self.deleted.iter().filter(|id| *id >= OWN_SEGMENT_ROWS).map(|id| id - OWN_SEGMENT_ROWS).collect(),
+            deletes: self.deleted.iter().take_while(|id| id.0 < OWN_SEGMENT_ROWS).collect(),
+            segment_deletes: self.deleted.iter_from(RowId(OWN_SEGMENT_ROWS)).map(|id| id.0 - OWN_SEGMENT_ROWS).collect(),
             keys,
             all_keys: self.all_keys,
             key_reads,
@@ -205,6 +232,12 @@ impl PendingWrite {
             unwritten: self.unwritten,
         })
     }
+}
+
+/// A batch in slices of so many rows.
+pub(crate) fn slices(batch: RecordBatch, rows: usize) -> impl Iterator<Item = RecordBatch> {
+    let all = batch.num_rows();
+    (0..all).step_by(rows).map(move |first| if rows >= all { batch.clone() } else { batch.slice(first, rows.min(all - first)) })
 }
 
 fn counted(rows: RecordBatch, held_rows: Option<&Arc<HeldRows>>) -> Result<RecordBatch, SqlError> {

@@ -25,6 +25,7 @@ use crate::transaction::default_privileges::first_rights;
 use crate::transaction::deferred_checks::Deferred;
 use crate::transaction::notifications::Said;
 use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_locks::Lock;
 use crate::transaction::row_queue::{RowKey, Turn};
 use crate::transaction::scope::Scope;
@@ -139,10 +140,19 @@ impl Transaction {
     }
 
     /// What changes with every change of a table's rows.
-    pub(crate) fn write_mark(&self, table: TableId) -> (usize, usize, u64, bool) {
-        self.writes
-            .get(&table)
-            .map_or((0, 0, 0, false), |write| (write.batch_rows(), write.segments.len(), write.deleted.len(), write.truncate))
+    pub(crate) fn write_mark(&self, table: TableId) -> (u64, usize, usize, u64, bool) {
+        let mark = |write: &PendingWrite| (write.used_up, write.batch_rows(), write.segments.len(), write.deleted.len(), write.truncate);
+        self.writes.get(&table).map(mark).unwrap_or_default()
+    }
+
+    /// Pins the ids of its own rows in all tables.
+    pub(crate) fn pin_ids(&mut self, pin: &IdPin) {
+        self.writes.values_mut().filter(|write| !write.batches.is_empty()).for_each(|write| write.pin_ids(pin));
+    }
+
+    /// See [`PendingWrite::current_id`].
+    pub(crate) fn current_id(&self, table: TableId, id: u64) -> Option<u64> {
+        self.writes.get(&table).map_or(Some(id), |write| write.current_id(id))
     }
 
     /// Gives a table a new version: whoever planned a change of its rows must plan it again.
