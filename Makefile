@@ -104,7 +104,7 @@ chaos: setup build ## kill, stop, cut off, replace nodes and damage their disks,
 
 sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 or 1..500; unless set, new ones for SECONDS=60
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
-		cargo test $(BUILD) --lib simulation::no_seed_finds_anything -- --nocapture
+		cargo test $(BUILD) --test simulation no_seed_finds_anything -- --nocapture
 
 upgrade: setup build ## a rolling upgrade under load, from the program FROM=PATH to this one
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture

@@ -6,12 +6,10 @@
 set -euo pipefail
 
 case " $* " in
-# Its simulation tries as many seeds as it has time for.
-*" --crate-name quire_storage "*" --test "*) exec clippy-driver "$@" ;;
 # Its parser's limit of depth is tested on a thread's usual stack, which holds only optimized frames.
 *" --crate-name quire_plpgsql "*" --test "*) exec clippy-driver "$@" ;;
-# To optimize a crate for its unit tests takes far longer than they run.
-*" crates/"*" --test "*) exec clippy-driver "$@" -C opt-level=0 ;;
+# To optimize tests takes far longer than they run. The simulation and the programs of tests/ link or start optimized code.
+*" crates/"*" --test "* | *" tests/"*" --test "*) exec clippy-driver "$@" -C opt-level=0 ;;
 *" tests/"* | *" crates/"*"/examples/"* | *" --crate-name build_script_build "*) exec clippy-driver "$@" ;;
 *) exec "$@" ;;
 esac

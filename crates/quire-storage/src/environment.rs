@@ -54,10 +54,11 @@ fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
 type Served = Result<(), tonic::transport::Error>;
 
 /// Where others reach the node.
-pub(crate) struct Port {
-    pub(crate) address: SocketAddr,
+pub struct Port {
+    /// The address that the node listens on.
+    pub address: SocketAddr,
     /// Answers calls until the future completes, and then those under way.
-    pub(crate) serve: Box<dyn FnOnce(Routes, BoxFuture<'static, ()>) -> BoxFuture<'static, Served> + Send>,
+    pub serve: Box<dyn FnOnce(Routes, BoxFuture<'static, ()>) -> BoxFuture<'static, Served> + Send>,
 }
 
 impl Port {

@@ -83,5 +83,7 @@ mod report;
 
 mod pages;
 
+pub mod simulation;
+
 #[cfg(test)]
 mod tests;

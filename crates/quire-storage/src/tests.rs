@@ -6,7 +6,7 @@ mod definitions;
 mod levels;
 mod manifests;
 mod model;
-mod simulation;
+mod two_columns;
 mod under_way;
 
 use std::collections::BTreeMap;

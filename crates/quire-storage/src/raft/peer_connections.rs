@@ -21,15 +21,15 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Carries calls to one address. It connects when it is first used, and anew when the connection breaks.
-pub(crate) type Line = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
+pub type Line = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
 
 /// How this node reaches them. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Reach(Arc<dyn Fn(&str) -> Option<Line> + Send + Sync>);
+pub struct Reach(Arc<dyn Fn(&str) -> Option<Line> + Send + Sync>);
 
 impl Reach {
     /// By lines that `connect` makes.
-    pub(crate) fn by(connect: impl Fn(&str) -> Option<Line> + Send + Sync + 'static) -> Reach {
+    pub fn by(connect: impl Fn(&str) -> Option<Line> + Send + Sync + 'static) -> Reach {
         Reach(Arc::new(connect))
     }
 

@@ -129,7 +129,7 @@ fn deletes(ids: &[u64]) -> TableWrite {
 }
 
 /// What a data directory's log has led to, and its store.
-pub(super) fn load(data_dir: &Path) -> (Arc<Published>, Arc<dyn OrderedStore>) {
+fn load(data_dir: &Path) -> (Arc<Published>, Arc<dyn OrderedStore>) {
     let (store, _) = RocksStore::open(&data_dir.join("log")).unwrap();
     let published = Arc::new(Published::default());
     StateMachine::load(store.clone(), published.clone(), WAIT, Arc::new(RetiredSegments::new(Readers::new(WAIT)))).unwrap();

@@ -1,27 +1,25 @@
 //! Random histories of inserts, loads, updates, deletes, truncations, seals, compactions and restarts against a table that is a map:
 //! whatever happened since, each snapshot that somebody holds reads as it did when it was taken.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{AsArray, Int64Array, RecordBatch, StringViewArray};
-use arrow::datatypes::Int64Type;
+use arrow::array::{Int64Array, RecordBatch, StringViewArray};
 use bytes::Bytes;
 use proptest::prelude::*;
 use quire_log::State;
-use quire_segment::{EncodeOptions, Footer, decode};
+use quire_segment::EncodeOptions;
 use quire_types::{
-    CatalogChange, ColumnDef, ColumnId, Commit, Compact, Isolation, LogEntry, Outcome, ROW_ID_COLUMN, RowId, RowIds, SchemaId, Seal,
-    SegmentId, SegmentMeta, SqlType, TableDef, TableId, TableWrite, Term, TxnId, View,
+    CatalogChange, Commit, Compact, Isolation, LogEntry, Outcome, RowId, Seal, SegmentId, SegmentMeta, TableDef, TableWrite, Term, TxnId,
+    View,
 };
 
+use super::two_columns::{Rows, T, read, table};
 use crate::compact::choose::{self, Counted, CountedRows, Job};
 use crate::compact::merge::{self, Merged};
 use crate::persist::{self, Index};
 use crate::seal::rows;
 use crate::store::{OrderedStore, RocksStore};
-
-pub(super) const T: TableId = TableId(20_000);
 
 /// What happens next. Numbers choose among what there is.
 #[derive(Clone, Debug)]
@@ -61,8 +59,6 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-pub(super) type Rows = BTreeMap<u64, (i64, String)>;
-
 struct World {
     state: State,
     index: Index,
@@ -74,23 +70,6 @@ struct World {
     held: Vec<(View, Rows)>,
     begun: Vec<LogEntry>,
     next: u64,
-}
-
-pub(super) fn table() -> TableDef {
-    let column = |id, name: &str, ty| ColumnDef::new(ColumnId(id), name, ty);
-    TableDef {
-        id: T,
-        schema: SchemaId(2200),
-        name: "t".to_string(),
-        version: 1,
-        columns: vec![column(1, "k", SqlType::Int8), column(2, "v", SqlType::Text)],
-        next_column_id: ColumnId(3),
-        constraints: vec![],
-        clustering: vec![ColumnId(1)],
-        row_security: Default::default(),
-        inheritance: Default::default(),
-        arrow: Default::default(),
-    }
 }
 
 impl World {
@@ -308,47 +287,6 @@ impl World {
     fn read(&self, view: &View) -> Rows {
         read(view, &self.objects, &self.deltas)
     }
-}
-
-/// The rows that a view shows, by their ids.
-pub(super) fn read(view: &View, objects: &HashMap<SegmentId, Bytes>, deltas: &HashMap<RowId, Bytes>) -> Rows {
-    let rows = &view.tables[&T];
-    let mut found = vec![];
-    for segment in rows.segments.iter() {
-        let footer = Footer::parse(segment).unwrap();
-        let mut position = 0;
-        for group in 0..segment.row_groups.len() {
-            let column = |column, ty| {
-                let read = segment.page_read(group, column).unwrap();
-                let bytes = objects[&segment.id].slice(read.offset as usize..(read.offset + u64::from(read.length)) as usize);
-                decode(&footer, segment, group, column, ty, bytes).unwrap()
-            };
-            let (keys, values) = (column(ColumnId(1), SqlType::Int8), column(ColumnId(2), SqlType::Text));
-            let ids: Vec<u64> = match segment.row_ids {
-                RowIds::Base(base) => (base.0 + position..).take(keys.len()).collect(),
-                RowIds::Column => {
-                    column(ROW_ID_COLUMN, SqlType::Int8).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
-                }
-            };
-            position += keys.len() as u64;
-            assert!(keys.as_primitive::<Int64Type>().values().is_sorted(), "segments are sorted");
-            found.extend(ids.into_iter().zip(pairs(keys.as_primitive(), values.as_string_view())));
-        }
-    }
-    for batch in rows.delta.iter() {
-        let part = quire_segment::RowDecoder::default().decode(&deltas[&batch.first]).unwrap();
-        let new = pairs(part.column(0).as_primitive(), part.column(1).as_string_view());
-        found.extend((batch.first.0..).zip(new));
-    }
-    let stored = found.len() as u64;
-    let live: Rows = found.into_iter().filter(|(id, _)| !rows.deleted.contains(RowId(*id))).collect();
-    assert_eq!(stored - live.len() as u64, rows.deleted.len(), "the delete set names stored rows, each of them once");
-    assert_eq!(rows.row_count(), live.len() as u64);
-    live
-}
-
-fn pairs(keys: &Int64Array, values: &StringViewArray) -> Vec<(i64, String)> {
-    keys.values().iter().zip(values).map(|(k, v)| (*k, v.unwrap().to_string())).collect()
 }
 
 proptest! {

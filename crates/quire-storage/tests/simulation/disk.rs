@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use quire_kit::random;
-
-use crate::{durable_position, log_damage};
+use quire_storage::simulation::durable_position_file;
 
 /// What happens to a disk while nobody uses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +67,7 @@ fn files(dir: &Path) -> Option<BTreeMap<PathBuf, u64>> {
 
 /// Nothing says any more how far the log had come.
 pub(super) fn forget_note(data_dir: &Path) {
-    let note = data_dir.join(log_damage::LOG).join(durable_position::FILE);
+    let note = durable_position_file(data_dir);
     if note.exists() {
         fs::remove_file(note).unwrap();
     }

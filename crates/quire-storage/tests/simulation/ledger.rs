@@ -13,12 +13,11 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_objects::Objects;
-use quire_types::{CatalogChange, Commit, Isolation, Lsn, Outcome, RowId, SegmentMeta, TableWrite, TxnId, View};
+use quire_storage::simulation;
+use quire_types::{CatalogChange, Commit, Isolation, Lsn, Outcome, RowId, SegmentMeta, TableWrite, TxnId};
 
 use super::client::Client;
-use crate::persist::delta_key;
-use crate::store::{Family, OrderedStore};
-use crate::tests::model::{self, Rows, T, table};
+use crate::two_columns::{self, Rows, T, table};
 
 /// A transaction of a client.
 #[derive(Clone, Debug)]
@@ -76,6 +75,12 @@ impl Ledger {
     pub(super) fn committed(&self) -> usize {
         let state = self.0.lock();
         state.done.iter().filter(|(_, outcome)| outcome.as_ref().is_some_and(|outcome| outcome.committed().is_some())).count()
+    }
+
+    /// Commits one small row.
+    pub(super) async fn insert_row(&self, client: &mut Client) {
+        let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![] };
+        client.commit(&self.log(), &transaction.commit(self.known())).await.unwrap().committed().unwrap();
     }
 
     /// One transaction of a client, whatever becomes of it.
@@ -189,16 +194,15 @@ fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit {
     }
 }
 
-/// The rows that a view shows, whose delta is in this store.
-pub(super) async fn read(view: &View, store: &dyn OrderedStore, objects: &Objects) -> Rows {
-    let rows = &view.tables[&T];
+/// The rows that a state machine shows.
+pub(super) async fn read(state: &simulation::State, objects: &Objects) -> Rows {
+    let rows = &state.view.tables[&T];
     // First: they may go while the others are read.
-    let delta = |first| store.get(Family::Delta, &delta_key(T, first)).unwrap().unwrap();
-    let deltas = rows.delta.iter().map(|batch| (batch.first, delta(batch.first))).collect();
+    let deltas = rows.delta.iter().map(|batch| (batch.first, state.delta_rows(T, batch.first).unwrap())).collect();
     let mut segments = HashMap::new();
     for segment in rows.segments.iter() {
         let key = SegmentMeta::object_key(segment.table, segment.id, segment.term);
         segments.insert(segment.id, objects.get_range(&key, 0..segment.bytes).await.unwrap());
     }
-    model::read(view, &segments, &deltas)
+    two_columns::read(&state.view, &segments, &deltas)
 }

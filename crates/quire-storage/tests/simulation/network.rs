@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::simulation::Process;
 use quire_kit::{random, task};
+use quire_storage::simulation::{Line, Port, Reach};
 use quire_types::page_checksum;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -25,8 +26,6 @@ use tonic::{Status, TimeoutExpired};
 use tower::Service;
 
 use super::cures::Cure;
-use crate::environment::Port;
-use crate::raft::peer_connections::{Line, Reach};
 
 /// A message takes up to so long.
 const USUAL: Duration = Duration::from_micros(800);

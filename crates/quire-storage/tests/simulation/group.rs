@@ -1,31 +1,24 @@
 //! The simulated storage nodes: started, stopped, killed, and compared.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use prost::Message;
 use quire_kit::simulation::Process;
 use quire_kit::{Shutdown, clock};
 use quire_objects::simulation::Bucket;
 use quire_proto::v1;
+use quire_storage::simulation::{self, Dump, Inspector, Machine};
+use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
 use quire_types::NodeId;
 
 use super::cures::Cure;
 use super::disk::{self, Damage};
 use super::network::{Name, Network, address};
-use crate::collect::KeepOptions;
-use crate::environment::Surroundings;
-use crate::persist::delta_key;
-use crate::replica::Replica;
-use crate::seal::SealOptions;
-use crate::space::Space;
-use crate::store::Family;
-use crate::{CompactOptions, PressureOptions, StorageError, StorageNode, StorageOptions};
 
 /// The group begins with these.
 const FIRST: [Name; 3] = [1, 2, 3];
@@ -133,7 +126,7 @@ impl Group {
     /// Whether a node has everything that it ever acknowledged.
     fn is_whole(&self, name: Name) -> bool {
         let member = &self.members[&name];
-        member.running.as_ref().map_or(member.was_whole, |running| (running.node.membership)().is_ok())
+        member.running.as_ref().map_or(member.was_whole, |running| Inspector(&running.node).is_whole())
     }
 
     /// Whether all others would still have what this node has acknowledged.
@@ -143,7 +136,7 @@ impl Group {
 
     /// Who leads, by the account of a node that runs.
     pub(super) fn leader(&self) -> Option<Name> {
-        let leads = |member: &Member| member.running.as_ref().is_some_and(|running| running.node.replica.is_leader());
+        let leads = |member: &Member| member.running.as_ref().is_some_and(|running| Inspector(&running.node).is_leader());
         self.members.iter().find(|(_, member)| leads(member)).map(|(name, _)| *name)
     }
 
@@ -153,13 +146,13 @@ impl Group {
         let (process, shutdown) = (Process::new(), Shutdown::new());
         let (options, is_full) = (self.options(name), self.members[&name].is_full.clone());
         let room = move || Some((if is_full.load(Ordering::Relaxed) { 0 } else { FREE }, ALL));
-        let surroundings = Surroundings {
+        let machine = Machine {
             port: self.network.port(name, process.clone()),
             reach: self.network.reach(name),
             objects: self.bucket.objects(),
-            space: Arc::new(Space::by(options.data_dir.clone(), room)),
+            disk_bytes: Box::new(room),
         };
-        let starting = process.spawn(Box::pin(StorageNode::open(options, surroundings, shutdown.clone())));
+        let starting = process.spawn(simulation::start(options, machine, shutdown.clone()));
         let node = starting.await.unwrap().unwrap();
         self.member(name).running = Some(Running { process, node, shutdown });
     }
@@ -251,8 +244,8 @@ impl Group {
 
     /// Who does not belong to it any more, by the latest that anybody knows.
     fn removed(&self) -> Vec<Name> {
-        let known = self.names().into_iter().map(|name| self.replica(name).published().members());
-        let removed = known.max_by_key(|members| members.as_of).map(|members| members.removed).unwrap_or_default();
+        let known = self.names().into_iter().map(|name| self.node(name).removed_members());
+        let removed = known.max_by_key(|(as_of, _)| *as_of).map(|(_, removed)| removed).unwrap_or_default();
         self.names().into_iter().filter(|name| removed.contains(&u64::from(*name))).collect()
     }
 
@@ -274,21 +267,21 @@ impl Group {
         self.members[&name].running.as_ref().unwrap()
     }
 
-    pub(super) fn replica(&self, name: Name) -> &Arc<Replica> {
-        &self.running(name).node.replica
+    pub(super) fn node(&self, name: Name) -> Inspector<'_> {
+        Inspector(&self.running(name).node)
     }
 
     /// Waits until all have applied the same, and compares them byte for byte.
     pub(super) async fn compare(&self) {
         let names = self.names();
-        let applied = |name: Name| self.replica(name).raft().metrics().borrow_watched().last_applied;
+        let applied = |name: Name| self.node(name).applied_index();
         let level = async {
             while names.iter().any(|name| applied(*name) != applied(names[0])) {
                 clock::sleep(Duration::from_millis(1)).await;
             }
         };
         clock::timeout(HEALED_WITHIN, level).await.expect("one has not applied what the others have");
-        let copies: Vec<_> = names.iter().map(|name| copy_of(self.replica(*name))).collect();
+        let copies: Vec<_> = names.iter().map(|name| copy_of(self.node(*name))).collect();
         for (name, copy) in names.iter().zip(&copies) {
             let others = copies[0].iter().zip(copy).find(|(a, b)| a != b);
             assert!(copies[0] == *copy, "node {name} differs from node {} in {others:?}", names[0]);
@@ -296,19 +289,12 @@ impl Group {
     }
 }
 
-/// Everything that a node has in common with the others. Delta rows that no new snapshot names, each removes by its own clock.
-fn copy_of(replica: &Replica) -> Vec<(Family, Vec<u8>, Vec<u8>)> {
-    let view = replica.view();
-    let batches = view.tables.iter().flat_map(|(table, rows)| rows.delta.iter().map(|batch| delta_key(*table, batch.first)));
-    let named: BTreeSet<Vec<u8>> = batches.collect();
-    let mut copy = vec![];
-    let mut add = |family: Family, key: &[u8], value: &[u8]| match family {
-        Family::Delta if !named.contains(key) => {}
-        Family::Archive => copy.push((family, key.to_vec(), without_count(value))),
-        _ => copy.push((family, key.to_vec(), value.to_vec())),
-    };
-    replica.store.dump(&[Family::State, Family::Delta, Family::Archive], &mut add).unwrap();
-    copy
+/// Everything that a node has in common with the others.
+fn copy_of(node: Inspector<'_>) -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
+    let Dump { state, deltas, archive_queue } = node.state().dump();
+    let archive_queue = archive_queue.into_iter().map(|(key, value)| (key, without_count(&value))).collect();
+    let families = [("state", state), ("deltas", deltas), ("archive queue", archive_queue)];
+    families.into_iter().flat_map(|(family, pairs)| pairs.into_iter().map(move |(key, value)| (family, key, value))).collect()
 }
 
 /// Each node counts for itself what goes through its queue.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use quire_kit::{clock, random, task};
 use quire_proto::v1;
+use quire_storage::simulation::{self, State};
+use quire_storage::{RestoreOptions, RestoreTarget};
 use quire_types::Lsn;
 
 use super::client::Client;
@@ -14,10 +16,7 @@ use super::disk::Damage;
 use super::group::Group;
 use super::ledger::{self, History, Ledger};
 use super::network::{Name, Network, address};
-use crate::archive::restore::restore_from;
-use crate::tests::archive::load;
-use crate::tests::model::Rows;
-use crate::{RestoreOptions, RestoreTarget};
+use crate::two_columns::Rows;
 
 /// Bytes a second of the links: 10 Gbit/s, 1 Gbit/s, and a slow one.
 const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
@@ -89,8 +88,7 @@ pub(super) async fn tell(without: Option<Cure>) -> Vec<String> {
     let expected = history.rows(Lsn(u64::MAX));
     let objects = group.bucket.objects();
     for name in group.names() {
-        let replica = group.replica(name);
-        check(&format!("node {name}"), &expected, &ledger::read(&replica.view(), replica.store.as_ref(), &objects).await);
+        check(&format!("node {name}"), &expected, &ledger::read(&group.node(name).state(), &objects).await);
     }
     restore(&group, ledger.log(), &history).await;
     network.trace()
@@ -103,25 +101,24 @@ fn check(who: &str, expected: &Rows, rows: &Rows) {
 
 /// The object store alone has everything, too, and every earlier point.
 async fn restore(group: &Group, log: String, history: &History) {
-    let replica = group.replica(group.names()[0]);
+    let node = group.node(group.names()[0]);
     let archived = async {
-        while replica.published().agreed().terms().archived < replica.view().lsn {
+        while node.archived() < node.state().view.lsn {
             clock::sleep(PAUSE).await;
         }
     };
     clock::timeout(ARCHIVED_WITHIN, archived).await.expect("the archive stays behind");
-    let lsn = replica.view().lsn;
-    let oldest = replica.published().agreed().terms().horizon.lsn.max(Lsn(1));
+    let lsn = node.state().view.lsn;
+    let oldest = node.horizon().max(Lsn(1));
     let earlier = Lsn(oldest.0 + random::below(lsn.0 - oldest.0 + 1));
     let objects = group.bucket.objects();
     for (place, target) in [("restored", RestoreTarget::Newest), ("earlier", RestoreTarget::Lsn(earlier))] {
         let data_dir = group.place(place);
         let log = Some(log.clone());
         let options = RestoreOptions { object_store: String::new(), data_dir: data_dir.clone(), log, target, old_is_gone: false };
-        let restored = restore_from(objects.clone(), options).await.unwrap();
+        let restored = simulation::restore(objects.clone(), options).await.unwrap();
         assert!(restored.lsn >= lsn || target == RestoreTarget::Lsn(restored.lsn), "{restored:?}, and {lsn} was in the archive");
-        let (published, store) = load(&data_dir);
-        let rows = ledger::read(&published.view(), store.as_ref(), &objects).await;
+        let rows = ledger::read(&State::open(&data_dir), &objects).await;
         check(&format!("what was restored to {}", restored.lsn), &history.rows(restored.lsn), &rows);
     }
 }

@@ -6,6 +6,7 @@
 //!     QUIRE_SIM_SEEDS=…      seeds to run, as 7 or 1..500
 //!     QUIRE_SIM_SECONDS=…    otherwise: new ones for so long. With neither set, those that are always run
 //!     QUIRE_LOG=…            what the nodes log, as in production; debug has every message between them, too
+#![allow(clippy::unwrap_used)]
 
 mod archive_pace;
 mod client;
@@ -17,6 +18,8 @@ mod ledger;
 mod network;
 mod story;
 mod successors;
+#[path = "../../src/tests/two_columns.rs"]
+mod two_columns;
 
 use std::ops::Range;
 use std::panic::catch_unwind;
@@ -166,7 +169,7 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 while let Some(seed) = next(&seeds) {
-                    let arguments = ["--exact", "--nocapture", "tests::simulation::no_seed_finds_anything"];
+                    let arguments = ["--exact", "--nocapture", "no_seed_finds_anything"];
                     let ran = Command::new(&program).args(arguments).env("QUIRE_SIM_SEEDS", seed.to_string()).output().unwrap();
                     let said = String::from_utf8_lossy(&ran.stdout);
                     assert!(ran.status.success(), "seed {seed}: {said}{}", String::from_utf8_lossy(&ran.stderr));

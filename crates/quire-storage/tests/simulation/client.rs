@@ -7,12 +7,11 @@ use quire_kit::random;
 use quire_proto::v1;
 use quire_proto::v1::admin_client::AdminClient;
 use quire_proto::v1::storage_client::StorageClient;
+use quire_storage::simulation::{Line, MESSAGE_BYTES_MAX};
 use quire_types::{Commit, Lsn, Outcome, TxnId};
 use tonic::{Code, Status};
 
 use super::network::{Name, Network};
-use crate::raft::peer_connections::Line;
-use crate::rpc::MESSAGE_BYTES_MAX;
 
 /// A request without an answer is made again, of another node.
 const ANSWER_MAX: Duration = Duration::from_secs(8);

@@ -1,0 +1,187 @@
+//! What the simulation in `tests/simulation` needs of a node: a start with other surroundings, and a look at its state.
+//!
+//! The simulation is a program of its own that links this library, so that the library is optimized only once. Nothing else uses this module.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use openraft::async_runtime::watch::WatchReceiver;
+use quire_kit::Shutdown;
+use quire_objects::Objects;
+use quire_types::{Lsn, RowId, TableId, View};
+
+use crate::archive::names::{Listing, Names};
+use crate::archive::replay::{Nobody, Replay};
+use crate::archive::restore::restore_from;
+use crate::environment::Surroundings;
+use crate::persist::delta_key;
+use crate::raft::state_machine::StateMachine;
+use crate::readers::Readers;
+use crate::replica::Published;
+use crate::retired::RetiredSegments;
+use crate::space::Space;
+use crate::store::{Family, OrderedStore, RocksStore};
+use crate::{RestoreError, RestoreOptions, RestoreTarget, Restored, StorageError, StorageNode, StorageOptions};
+use crate::{durable_position, log_damage, rpc};
+
+pub use crate::environment::Port;
+pub use crate::raft::peer_connections::{Line, Reach};
+
+/// The largest message of a client.
+pub const MESSAGE_BYTES_MAX: usize = rpc::MESSAGE_BYTES_MAX;
+
+/// What a simulated node has in place of a machine.
+pub struct Machine {
+    /// Where others reach the node.
+    pub port: Port,
+    /// How the node reaches others.
+    pub reach: Reach,
+    /// The object store.
+    pub objects: Objects,
+    /// The free bytes of the disk, and all its bytes.
+    pub disk_bytes: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,
+}
+
+/// Like [`StorageNode::start`], on a simulated machine. Futures are boxed here, so that the caller does not compile them again.
+pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
+    let Machine { port, reach, objects, disk_bytes } = machine;
+    let space = Arc::new(Space::by(options.data_dir.clone(), disk_bytes));
+    Box::pin(StorageNode::open(options, Surroundings { port, reach, objects, space }, shutdown))
+}
+
+/// Like [`crate::restore`], out of these objects.
+pub fn restore(objects: Objects, options: RestoreOptions) -> BoxFuture<'static, Result<Restored, RestoreError>> {
+    Box::pin(restore_from(objects, options))
+}
+
+/// The file in which a node notes how far its log has come.
+pub fn durable_position_file(data_dir: &Path) -> PathBuf {
+    data_dir.join(log_damage::LOG).join(durable_position::FILE)
+}
+
+/// Reads the state of a running node.
+#[derive(Clone, Copy)]
+pub struct Inspector<'a>(pub &'a StorageNode);
+
+impl Inspector<'_> {
+    /// Whether the node believes that it leads.
+    pub fn is_leader(self) -> bool {
+        self.0.replica.is_leader()
+    }
+
+    /// Whether the node has everything that it ever acknowledged.
+    pub fn is_whole(self) -> bool {
+        (self.0.membership)().is_ok()
+    }
+
+    /// The index of the last change of members that the node knows, and the nodes that were removed by then.
+    pub fn removed_members(self) -> (u64, BTreeSet<u64>) {
+        let members = self.0.replica.published().members();
+        (members.as_of, members.removed)
+    }
+
+    /// The Raft index of the last entry that the node has applied.
+    pub fn applied_index(self) -> Option<u64> {
+        self.0.replica.raft().metrics().borrow_watched().last_applied.map(|id| id.index)
+    }
+
+    /// How far the archive goes, by the log's account.
+    pub fn archived(self) -> Lsn {
+        self.0.replica.published().agreed().terms().archived
+    }
+
+    /// The oldest LSN that can be restored.
+    pub fn horizon(self) -> Lsn {
+        self.0.replica.published().agreed().terms().horizon.lsn
+    }
+
+    /// The node's state machine as it is now.
+    pub fn state(self) -> State {
+        State { view: self.0.replica.view(), store: self.0.replica.store.clone() }
+    }
+}
+
+/// A state machine: its read view and its store.
+pub struct State {
+    /// What readers see.
+    pub view: Arc<View>,
+    store: Arc<dyn OrderedStore>,
+}
+
+/// Pairs of a key and its value, in the order of the keys.
+pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// What all replicas of a state machine have in common.
+pub struct Dump {
+    /// Catalog, manifests, outcomes and claimed keys.
+    pub state: Pairs,
+    /// The delta rows that the view names. Each node removes the others by its own clock.
+    pub deltas: Pairs,
+    /// What is decided and not archived yet.
+    pub archive_queue: Pairs,
+}
+
+impl State {
+    /// The state in a data directory that no node uses. Panics if the directory cannot be read.
+    pub fn open(data_dir: &Path) -> State {
+        let (store, _) = RocksStore::open(&data_dir.join(log_damage::LOG)).expect("the directory has a log");
+        let published = Arc::new(Published::default());
+        // Nothing is applied, so nothing is retired.
+        let retention = Duration::ZERO;
+        let retired = Arc::new(RetiredSegments::new(Readers::new(retention)));
+        StateMachine::load(store.clone(), published.clone(), retention, retired).expect("the log has a state machine");
+        State { view: published.view(), store }
+    }
+
+    /// The encoded rows of the delta batch that begins with this row.
+    pub fn delta_rows(&self, table: TableId, first: RowId) -> Option<Bytes> {
+        self.store.get(Family::Delta, &delta_key(table, first)).expect("the store is readable")
+    }
+
+    /// A copy, to compare with other replicas.
+    pub fn dump(&self) -> Dump {
+        let batches = self.view.tables.iter().flat_map(|(table, rows)| rows.delta.iter().map(|batch| delta_key(*table, batch.first)));
+        let named: BTreeSet<Vec<u8>> = batches.collect();
+        let pairs = |family: Family| {
+            let mut pairs = Pairs::new();
+            self.store.dump(&[family], &mut |_, key, value| pairs.push((key.to_vec(), value.to_vec()))).expect("the store is readable");
+            pairs
+        };
+        let mut deltas = pairs(Family::Delta);
+        deltas.retain(|(key, _)| named.contains(key));
+        Dump { state: pairs(Family::State), deltas, archive_queue: pairs(Family::Archive) }
+    }
+}
+
+/// The objects of a log's archive at one moment.
+pub struct Archive {
+    objects: Objects,
+    log: String,
+    listing: Listing,
+}
+
+impl Archive {
+    /// Lists them.
+    pub fn list(objects: Objects, log: String) -> BoxFuture<'static, Result<Archive, quire_objects::ObjectError>> {
+        Box::pin(async move { Ok(Archive { listing: Names::of(&log).list(&objects).await?, objects, log }) })
+    }
+
+    /// The last LSN of each object of changes.
+    pub fn changes(&self) -> Vec<Lsn> {
+        self.listing.changes.iter().map(|changes| changes.last).collect()
+    }
+
+    /// The LSN of each checkpoint.
+    pub fn checkpoints(&self) -> Vec<Lsn> {
+        self.listing.checkpoints.iter().map(|checkpoint| checkpoint.lsn).collect()
+    }
+
+    /// Replays all changes without a checkpoint; the LSN that they lead to.
+    pub fn replay(&self) -> BoxFuture<'_, Result<Lsn, RestoreError>> {
+        Box::pin(async { Ok(Replay::new(Nobody).go_on(&self.objects, &self.log, &self.listing, RestoreTarget::Newest).await?.view.lsn) })
+    }
+}
