@@ -203,7 +203,12 @@ async fn rows_that_a_statement_holds_count_against_the_limit() -> Result<()> {
     let client = quire.connect().await?;
     client.batch_execute("CREATE TABLE t (a int PRIMARY KEY, b text); CREATE TABLE narrow (a int PRIMARY KEY, b text)").await?;
     client.batch_execute("INSERT INTO narrow SELECT g, 'x' FROM generate_series(1, 100000) g").await?;
-    let statements: [fn(u32) -> String; 9] = [
+    let with_trigger = "CREATE TABLE audited AS SELECT * FROM narrow;
+        CREATE FUNCTION noop() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        CREATE TRIGGER audit AFTER UPDATE ON audited REFERENCING NEW TABLE AS changed FOR EACH STATEMENT EXECUTE FUNCTION noop()";
+    client.batch_execute(with_trigger).await?;
+    let statements: [fn(u32) -> String; 10] = [
+        |rows| format!("UPDATE audited SET b = repeat('x', 1000) || a WHERE a <= {rows}"),
         |rows| format!("CREATE TEMP TABLE scratch AS {}", wide_rows(rows)),
         |rows| format!("INSERT INTO t {} RETURNING a", wide_rows(rows)),
         |rows| format!("INSERT INTO t {} ON CONFLICT DO NOTHING", wide_rows(rows)),

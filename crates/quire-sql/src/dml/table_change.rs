@@ -114,9 +114,10 @@ impl TableChange {
         self.writer.keep(skipped.filter_map(|(id, _)| renumbered(self.table.id, *id, transaction)));
     }
 
-    fn note(&mut self, operation: Operation, old: Option<&RecordBatch>, new: Option<&RecordBatch>) {
-        if let Some(triggers) = &mut self.triggers {
-            triggers.note(operation, old, new);
+    fn note(&mut self, operation: Operation, old: Option<&RecordBatch>, new: Option<&RecordBatch>) -> Result<(), SqlError> {
+        match &mut self.triggers {
+            Some(triggers) => triggers.note(operation, old, new, &self.writer.target().held_rows),
+            None => Ok(()),
         }
     }
 
@@ -237,7 +238,7 @@ impl StatementContext {
         if rows.num_rows() == 0 {
             return Ok(());
         }
-        change.note(Operation::Insert, None, Some(rows));
+        change.note(Operation::Insert, None, Some(rows))?;
         match change.mode.row_by_row.clone() {
             Some(row_by_row) => Box::pin(change.write_row(&row_by_row, None, Some(rows), transaction)).await,
             None => change.writer.push(rows.clone()).await,
@@ -288,7 +289,7 @@ impl StatementContext {
         }
         let operation = rows.operation();
         let ChangedRows { ids, before, after } = rows;
-        change.note(operation, Some(&before), after.as_ref());
+        change.note(operation, Some(&before), after.as_ref())?;
         match (change.mode.row_by_row.clone(), &after) {
             (Some(row_by_row), _) => {
                 Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
@@ -313,13 +314,13 @@ impl StatementContext {
         let Some(row_by_row) = change.mode.row_by_row.clone() else {
             let staying = not(moving).map_err(arrow_error)?;
             let kept = chosen(after, &staying)?;
-            change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept));
-            change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None);
+            change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept))?;
+            change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
             change.writer.push(kept).await?;
             self.astray.push((change.table.clone(), chosen(after, moving)?));
             return Ok(after.clone());
         };
-        change.note(Operation::Delete, Some(&rows.before), None);
+        change.note(Operation::Delete, Some(&rows.before), None)?;
         change.write_row(&row_by_row, Some((rows.ids[0], &rows.before, Operation::Delete)), None, transaction).await?;
         // AFTER triggers fire in the order of the events: the deletion comes before the insertion.
         let so_far = change.triggers.as_mut().map(Triggers::take_events);

@@ -19,6 +19,7 @@ use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::execution::held_rows::HeldRows;
 use crate::planner::function_service::FiredTrigger;
 use crate::planner::row_expressions;
 use crate::planner::statement_context::StatementContext;
@@ -98,11 +99,20 @@ impl Triggers {
     }
 
     /// Rows have been written: as they were, and as they are.
-    pub(crate) fn note(&mut self, operation: Operation, old: Option<&RecordBatch>, new: Option<&RecordBatch>) {
+    pub(crate) fn note(
+        &mut self,
+        operation: Operation,
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+        held_rows: &Arc<HeldRows>,
+    ) -> Result<(), SqlError> {
         let comes_after = |trigger: &Arc<TriggerDef>| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation);
         if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.all.iter().any(comes_after) {
-            self.changed.push(RowEvents { operation, old: old.cloned(), new: new.cloned() });
+            let collected = self.changed.len();
+            let counted = |rows: Option<&RecordBatch>| rows.map(|rows| held_rows.count_next(collected, rows.clone())).transpose();
+            self.changed.push(RowEvents { operation, old: counted(old)?, new: counted(new)? });
         }
+        Ok(())
     }
 
     /// The rows of the whole statement, by the names that a trigger has for them.

@@ -72,9 +72,15 @@ impl HeldRows {
 
     /// Adds a batch to those that a statement collects. 53200 when there is no room for it.
     pub(crate) fn push(self: &Arc<Self>, batches: &mut Vec<RecordBatch>, rows: RecordBatch) -> Result<(), SqlError> {
-        let is_small = batches.len() < UNCOUNTED_BATCHES_MAX && bytes_of_rows(&rows) <= UNCOUNTED_BATCH_BYTES_MAX;
-        batches.push(if is_small { rows } else { self.count(rows)? });
+        let rows = self.count_next(batches.len(), rows)?;
+        batches.push(rows);
         Ok(())
+    }
+
+    /// Counts a batch that a statement keeps after `collected` others, unless the statement is still small.
+    pub(crate) fn count_next(self: &Arc<Self>, collected: usize, rows: RecordBatch) -> Result<RecordBatch, SqlError> {
+        let is_small = collected < UNCOUNTED_BATCHES_MAX && bytes_of_rows(&rows) <= UNCOUNTED_BATCH_BYTES_MAX;
+        if is_small { Ok(rows) } else { self.count(rows) }
     }
 
     /// The same rows, in buffers that count until they are dropped. 53200 when there is no room for them.
