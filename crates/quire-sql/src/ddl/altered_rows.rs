@@ -188,7 +188,8 @@ impl StatementContext {
                 let list = keys.iter().cloned().map(SelectItem::UnnamedExpr).collect();
                 let rows = || rows_of(transaction, def, Some(own.clone()));
                 if let Some(row) = self.first_row(queries::select(list, vec![rows()], Some(all(pointing)))).await? {
-                    let detail = format!("{} is not present in table \"{}\".", key_text(def, columns, &row)?, parent.name);
+                    let detail =
+                        format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &self.statement_home())?, parent.name);
                     return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
                 }
                 if *full {
@@ -255,6 +256,7 @@ impl StatementContext {
             source: self.engine.source.clone(),
             held_rows: self.engine.held_rows.clone(),
             reads: None,
+            home: self.statement_home(),
         };
         let mut writer = TableWriter::new(Arc::new(target), fresh);
         while let Some(batch) = rows.next().await {

@@ -62,7 +62,8 @@ impl StatementContext {
             let seen: Vec<i64> = seen.iter().flat_map(|rows| rows.column(0).as_primitive::<Int64Type>().values().to_vec()).collect();
             if let Some(row) = (0..rows.num_rows()).find(|row| seen.get(*row) != Some(&(*row as i64))) {
                 let message = format!("new row violates check option for view \"{}\"", checked.name);
-                return Err(SqlError::new("44000", message).with_failing_row(view.table.id, failing_row(&view.table, rows, row)));
+                return Err(SqlError::new("44000", message)
+                    .with_failing_row(view.table.id, failing_row(&view.table, rows, row, &self.statement_home())));
             }
         }
         Ok(())

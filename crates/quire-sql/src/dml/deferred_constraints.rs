@@ -64,7 +64,7 @@ impl StatementContext {
                     && missing.num_rows() > 0
                     && let Some(row) = self.pointing_row(&child, columns, &missing, transaction).await?
                 {
-                    return Err(points_nowhere((&child, columns, &name), &parent, &row)?);
+                    return Err(points_nowhere((&child, columns, &name), &parent, &row, &self.statement_home())?);
                 }
             }
         }
@@ -110,7 +110,7 @@ impl StatementContext {
                 // The transaction may go on from a savepoint, and knows now that a row has the key.
                 reads.note_whole();
             }
-            return Err(key.violation(table, key.describe(table, &keys, row)));
+            return Err(key.violation(table, key.describe(table, &keys, row, &self.statement_home())));
         }
         if table.schema == TEMP_SCHEMA {
             return Ok(());

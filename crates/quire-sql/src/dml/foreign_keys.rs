@@ -100,7 +100,7 @@ impl StatementContext {
             let Some(other) = self.pointing_row(table, columns, &missing, transaction).await? else { return Ok(()) };
             key = other;
         }
-        Err(points_nowhere((table, columns, &constraint.name), &parent, &key)?)
+        Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &self.statement_home())?)
     }
 
     /// Which of the keys that foreign keys point at are there, in the table or in its partitions: those stay there until the commit.
@@ -212,7 +212,8 @@ impl StatementContext {
         let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
         let ConstraintKind::ForeignKey { columns, .. } = &constraint.kind else { return Ok(()) };
         let Some(row) = self.pointing_row(&child, columns, keys, transaction).await? else { return Ok(()) };
-        let detail = format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row)?, child.name);
+        let detail =
+            format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &self.statement_home())?, child.name);
         let message =
             format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
         Err(SqlError::new("23503", message).with_detail(detail).on_table(&child).on_constraint(name))
@@ -339,8 +340,9 @@ pub(crate) fn points_nowhere(
     (table, columns, constraint): (&TableDef, &[ColumnId], &str),
     parent: &TableDef,
     key: &RecordBatch,
+    home: &Home<'_>,
 ) -> Result<SqlError, SqlError> {
-    let detail = format!("{} is not present in table \"{}\".", key_text(table, columns, key)?, parent.name);
+    let detail = format!("{} is not present in table \"{}\".", key_text(table, columns, key, home)?, parent.name);
     Ok(foreign_key_violated(table, constraint).with_detail(detail))
 }
 
@@ -391,14 +393,12 @@ fn staged(keys: &RecordBatch, after: Option<&RecordBatch>) -> Result<MemTable, S
 }
 
 /// `Key (a, b)=(1, x)`
-pub(crate) fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch) -> Result<String, SqlError> {
+pub(crate) fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch, home: &Home<'_>) -> Result<String, SqlError> {
     let columns: Vec<&ColumnDef> = columns.iter().filter_map(|id| def.column(*id)).collect();
     let mut shown = vec![];
     for (column, array) in columns.iter().zip(row.columns()) {
         let array = arrow::compute::cast(array, &column.ty.arrow()).map_err(|e| SqlError::internal(e.to_string()))?;
-        let mut text = Vec::new();
-        values::write_text(&array, 0, column.ty, &mut text);
-        shown.push(String::from_utf8_lossy(&text).into_owned());
+        shown.push(values::shown_text(&array, 0, column.ty, home));
     }
     let names: Vec<&str> = columns.iter().map(|c| c.name.as_str()).collect();
     Ok(format!("Key ({})=({})", names.join(", "), shown.join(", ")))

@@ -55,7 +55,7 @@ impl StatementContext {
         let keys = queries::derived(queries::select(items, vec![from], Some(all(conditions))), quoted("keys"), vec![]);
         let Some(row) = self.first_row(queries::repeated(names, keys)).await? else { return Ok(None) };
         let form = self.key_form(table, index)?;
-        Ok(Some(form.described(row.columns())?))
+        Ok(Some(form.described(row.columns(), &self.statement_home())?))
     }
 }
 

@@ -290,6 +290,7 @@ impl StatementContext {
             source: self.engine.source.clone(),
             held_rows: self.engine.held_rows.clone(),
             reads: self.cell.get().reads_of(table.id),
+            home: self.statement_home(),
         };
         let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
         let mut effects = KeyEffects::of(table, self.engine.references.to(table.id, transaction.catalog()));

@@ -14,6 +14,7 @@ use crate::base::errors::datafusion_error;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::table::partitions::{Partitions, part_type};
+use crate::values::Home;
 use crate::{SqlError, values};
 
 /// How the key of a partitioned table is made of rows.
@@ -115,7 +116,7 @@ impl StatementContext {
         let keys = self.key_of_rows(table, table)?.of(rows)?;
         let mut found: Vec<(TableId, Vec<u32>)> = vec![];
         for (row, partition) in partitions.find(&keys)?.into_iter().enumerate() {
-            let partition = partition.ok_or_else(|| no_partition(table, &keys, row))?;
+            let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &self.statement_home()))?;
             match found.iter_mut().find(|(id, _)| *id == partition) {
                 Some((_, rows)) => rows.push(row as u32),
                 None => found.push((partition, vec![row as u32])),
@@ -142,7 +143,7 @@ impl StatementContext {
 }
 
 /// 23514.
-fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize) -> SqlError {
+fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &Home<'_>) -> SqlError {
     let parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
     let (mut names, mut shown) = (vec![], vec![]);
     for (part, values) in parts.zip(keys) {
@@ -150,12 +151,10 @@ fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize) -> SqlError {
             KeyPart::Column(id) => quoted(table.column(*id).map_or("", |column| &column.name)).to_string(),
             KeyPart::Expression { sql, .. } => sql.clone(),
         });
-        let mut text = vec![];
-        match values.is_null(row) {
-            true => text.extend_from_slice(b"null"),
-            false => values::write_text(values, row, part_type(table, &part.part), &mut text),
-        }
-        shown.push(String::from_utf8_lossy(&text).into_owned());
+        shown.push(match values.is_null(row) {
+            true => "null".to_string(),
+            false => values::shown_text(values, row, part_type(table, &part.part), home),
+        });
     }
     let detail = format!("Partition key of the failing row contains ({}) = ({}).", names.join(", "), shown.join(", "));
     SqlError::new("23514", format!("no partition of relation \"{}\" found for row", table.name)).with_detail(detail).on_table(table)

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
@@ -24,6 +24,7 @@ use crate::table::page_reader::PageColumns;
 use crate::table::read_set::ReadsOf;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::pending_write::PendingWrite;
+use crate::values::Home;
 use crate::{SqlError, values};
 
 /// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
@@ -65,6 +66,8 @@ pub(crate) struct WriteTarget {
     pub(crate) held_rows: Arc<HeldRows>,
     /// Where to say what was read, when it is certified.
     pub(crate) reads: Option<ReadsOf>,
+    /// The time zone and styles in which errors show values.
+    pub(crate) home: Home<'static>,
 }
 
 /// Takes a statement's rows, batch by batch.
@@ -183,7 +186,7 @@ impl TableWriter {
 
     /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
     pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
-        check_not_null(&self.target.table, rows)?;
+        check_not_null(&self.target, rows)?;
         check_constraints(&self.target, rows)
     }
 
@@ -329,30 +332,30 @@ impl TableWriter {
     }
 
     async fn find_duplicate(&self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
-        let (key, table) = (&self.keys[index], &self.target.table);
+        let (key, table, home) = (&self.keys[index], &self.target.table, &self.target.home);
         if let Some(row) = key.duplicate_within(keys, sorted)? {
-            return Err(key.violation(table, key.describe(table, keys, row)));
+            return Err(key.violation(table, key.describe(table, keys, row, home)));
         }
         let source = self.target.source.as_ref();
         for batch in &self.write.batches {
             if let Some(row) = key.duplicate_among(keys, batch)? {
-                return Err(key.violation(table, key.describe(table, keys, row)));
+                return Err(key.violation(table, key.describe(table, keys, row, home)));
             }
         }
         let committed = &self.target.committed;
         let mut deleted = committed.deleted.clone();
         deleted.add(&self.write.deleted);
         for segment in &self.write.segments[..segments] {
-            if let Some(detail) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
-                return Err(key.violation(table, detail));
+            if let Some(found) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
+                return Err(key.violation(table, key.describe(table, &found, 0, home)));
             }
         }
         if self.write.truncate {
             return Ok(());
         }
         for segment in committed.segments.iter() {
-            if let Some(detail) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
-                return Err(key.violation(table, detail));
+            if let Some(found) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
+                return Err(key.violation(table, key.describe(table, &found, 0, home)));
             }
         }
         let runs = source.delta_runs(table, committed, self.target.lsn).await.map_err(scan_error)?;
@@ -363,7 +366,7 @@ impl TableWriter {
             let wanted = keys.slice(row, 1);
             for run in &runs {
                 if !run.find(key, &wanted, hash, 1, |row| !deleted.contains(row))?.is_empty() {
-                    return Err(key.violation(table, key.describe(table, keys, row)));
+                    return Err(key.violation(table, key.describe(table, keys, row, home)));
                 }
             }
         }
@@ -393,13 +396,14 @@ impl Drop for TableWriter {
 }
 
 /// 23502.
-fn check_not_null(table: &TableDef, rows: &RecordBatch) -> Result<(), SqlError> {
+fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
+    let table = &target.table;
     for (column, array) in table.columns.iter().zip(rows.columns()) {
         if !column.nullable && array.null_count() > 0 {
             let row = (0..array.len()).find(|&i| array.is_null(i)).unwrap_or_default();
             let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
             return Err(SqlError::new("23502", message)
-                .with_failing_row(table.id, failing_row(table, rows, row))
+                .with_failing_row(table.id, failing_row(table, rows, row, &target.home))
                 .on_table(table)
                 .on_column(&column.name));
         }
@@ -421,7 +425,7 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
             let table = &target.table;
             let message = format!("new row for relation \"{}\" violates check constraint \"{}\"", table.name, check.name);
             return Err(SqlError::new("23514", message)
-                .with_failing_row(table.id, failing_row(table, rows, row))
+                .with_failing_row(table.id, failing_row(table, rows, row, &target.home))
                 .on_table(table)
                 .on_constraint(&check.name));
         }
@@ -435,7 +439,7 @@ fn check_places(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError
         if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
             let table = &target.table;
             return Err(SqlError::new("23514", format!("new row for relation \"{}\" violates partition constraint", table.name))
-                .with_failing_row(table.id, failing_row(table, rows, row))
+                .with_failing_row(table.id, failing_row(table, rows, row, &target.home))
                 .on_table(table));
         }
     }
@@ -443,18 +447,7 @@ fn check_places(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError
 }
 
 /// A row's values as text, by column.
-pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize) -> Vec<String> {
-    table
-        .columns
-        .iter()
-        .zip(rows.columns())
-        .map(|(column, array)| {
-            if array.is_null(row) {
-                return "null".to_string();
-            }
-            let mut text = Vec::new();
-            values::write_text(array, row, column.ty, &mut text);
-            String::from_utf8_lossy(&text).into_owned()
-        })
-        .collect()
+pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, home: &Home<'_>) -> Vec<String> {
+    let shown = |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { values::shown_text(array, row, ty, home) };
+    table.columns.iter().zip(rows.columns()).map(|(column, array)| shown(array, column.ty)).collect()
 }

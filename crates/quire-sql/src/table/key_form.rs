@@ -20,7 +20,7 @@ use quire_types::{ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::table::unique_key::arrow_error;
-use crate::values;
+use crate::values::{self, Home};
 
 /// The class of errors that a value is the reason of.
 const DATA_EXCEPTION: &str = "22";
@@ -139,27 +139,25 @@ impl KeyForm {
     }
 
     /// `Key (lower(email))=(x) already exists.`
-    pub(crate) fn describe(&self, key: &ArrayRef, row: usize) -> String {
+    pub(crate) fn describe(&self, key: &ArrayRef, row: usize, home: &Home<'_>) -> String {
         let parser = self.encoder.parser();
         let parts = self.encoder.convert_rows([parser.parse(key.as_binary::<i32>().value(row))]).unwrap_or_default();
-        format!("{} already exists.", self.shown(&parts))
+        format!("{} already exists.", self.shown(&parts, home))
     }
 
     /// `Key (lower(email))=(x)`, of the parts' values in a row.
-    pub(crate) fn described(&self, parts: &[ArrayRef]) -> Result<String, SqlError> {
+    pub(crate) fn described(&self, parts: &[ArrayRef], home: &Home<'_>) -> Result<String, SqlError> {
         let typed = parts.iter().zip(&self.keys).map(|(part, (_, ty))| arrow::compute::cast(part, &ty.arrow()));
-        Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?))
+        Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, home))
     }
 
-    fn shown(&self, parts: &[ArrayRef]) -> String {
+    fn shown(&self, parts: &[ArrayRef], home: &Home<'_>) -> String {
         let names = self.names.get().map_or("", String::as_str);
         let shown = parts.iter().zip(&self.keys).map(|(part, (_, ty))| {
             if part.is_null(0) {
                 return "null".to_string();
             }
-            let mut text = Vec::new();
-            values::write_text(part, 0, *ty, &mut text);
-            String::from_utf8_lossy(&text).into_owned()
+            values::shown_text(part, 0, *ty, home)
         });
         format!("Key ({names})=({})", shown.collect::<Vec<_>>().join(", "))
     }

@@ -39,7 +39,7 @@ impl UniqueKey {
         keys.num_rows() <= SEARCHED_MAX && (self.is_hashed() || !has_zero(keys))
     }
 
-    /// A new key that is in a segment, described; `deleted` rows do not count.
+    /// A new key that is in a segment, as a batch of one row; `deleted` rows do not count.
     pub(crate) async fn find_in_segment(
         &self,
         table: &TableDef,
@@ -47,7 +47,7 @@ impl UniqueKey {
         segment: &Arc<SegmentMeta>,
         deleted: &RowSet,
         source: &PageColumns,
-    ) -> Result<Option<String>, SqlError> {
+    ) -> Result<Option<RecordBatch>, SqlError> {
         let mut first_row = 0u64;
         for (row_group, meta) in segment.row_groups.iter().enumerate() {
             let base = first_row;
@@ -56,7 +56,7 @@ impl UniqueKey {
             if self.searches(&candidates) {
                 for row in 0..candidates.num_rows() {
                     if self.held(table, &candidates.slice(row, 1), segment, (row_group, base), deleted, source, 1).await? > 0 {
-                        return Ok(Some(self.describe(table, &candidates, row)));
+                        return Ok(Some(candidates.slice(row, 1)));
                     }
                 }
                 continue;
@@ -71,7 +71,7 @@ impl UniqueKey {
                     && live.as_ref().is_none_or(|live| live.value(i))
                     && columns.iter().all(|c| c.is_valid(i))
                 {
-                    return Ok(Some(self.describe(table, &candidates, position)));
+                    return Ok(Some(candidates.slice(position, 1)));
                 }
             }
         }

@@ -16,6 +16,7 @@ use quire_types::{ColumnId, KeyAssert, SqlType, TableDef};
 
 use crate::table::key_form::KeyForm;
 use crate::table::lookup::equal_rows;
+use crate::values::Home;
 use crate::{SqlError, values};
 
 /// A key of a table: a unique constraint or index, or an index that is not unique.
@@ -197,20 +198,16 @@ impl UniqueKey {
     }
 
     /// `Key (a, b)=(1, x) already exists.`
-    pub(crate) fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize) -> String {
+    pub(crate) fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, home: &Home<'_>) -> String {
         if let Some(form) = &self.form {
-            return form.describe(keys.column(0), row);
+            return form.describe(keys.column(0), row, home);
         }
         let names: Vec<&str> = self.positions.iter().map(|&p| table.columns[p].name.as_str()).collect();
         let values: Vec<String> = self
             .positions
             .iter()
             .zip(keys.columns())
-            .map(|(&p, column)| {
-                let mut text = Vec::new();
-                values::write_text(column, row, table.columns[p].ty, &mut text);
-                String::from_utf8_lossy(&text).into_owned()
-            })
+            .map(|(&p, column)| values::shown_text(column, row, table.columns[p].ty, home))
             .collect();
         format!("Key ({})=({}) already exists.", names.join(", "), values.join(", "))
     }
