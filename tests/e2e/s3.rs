@@ -7,6 +7,8 @@ use quire_tests::{Cluster, S3, program};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
+mod proxy;
+
 const WARN: &str = "\"level\":\"WARN\"";
 /// A statement that cannot be served says so within this.
 const ERROR_WITHIN: Duration = Duration::from_secs(60);

@@ -73,6 +73,11 @@ impl S3 {
         tokio::time::timeout(READY_TIMEOUT, ready).await.context("the S3 server is not ready")?
     }
 
+    /// Its port on 127.0.0.1.
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Ends it at once.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {

@@ -19,6 +19,10 @@ pub use write_lock::WriteLock;
 
 mod remote;
 
+mod credentials;
+
+mod s3_delete;
+
 mod timeouts;
 
 mod local;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quire_kit::clock;
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
 use tokio::sync::Semaphore;
 
 use crate::error::ObjectError;
@@ -18,6 +19,8 @@ use crate::write_lock::WriteLock;
 const REQUESTS_MAX: usize = 128;
 /// Range reads of one call at once.
 const RANGES_AT_ONCE: usize = 8;
+/// Deletes are tried again many times a minute, and one warning says enough.
+const DELETE_WARNING_EVERY: Duration = Duration::from_secs(60);
 /// The object that is put twice to see whether the second put is refused.
 const PROBE_KEY: &str = "quire/put-if-absent";
 
@@ -46,6 +49,8 @@ pub struct ObjectInfo {
 pub struct Objects {
     backend: Backend,
     requests: Arc<Semaphore>,
+    /// When a failed delete was last logged.
+    delete_warned: Arc<Mutex<Option<Instant>>>,
     url: Arc<str>,
     write_lock: WriteLock,
 }
@@ -85,13 +90,25 @@ impl Objects {
                 return Err(ObjectError::BadUrl { url: shown, reason });
             }
         };
-        Ok(Objects { backend, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), url: Arc::from(shown), write_lock: WriteLock::default() })
+        Ok(Objects {
+            backend,
+            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            url: Arc::from(shown),
+            write_lock: WriteLock::default(),
+            delete_warned: Arc::default(),
+        })
     }
 
     /// Objects in a bucket that a test or a simulation has made.
     pub(crate) fn over(store: Arc<dyn object_store::ObjectStore>) -> Objects {
         let backend = Backend::Remote(Remote::over(store));
-        Objects { backend, requests: Arc::new(Semaphore::new(REQUESTS_MAX)), url: Arc::from("test"), write_lock: WriteLock::default() }
+        Objects {
+            backend,
+            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            url: Arc::from("test"),
+            write_lock: WriteLock::default(),
+            delete_warned: Arc::default(),
+        }
     }
 
     /// The same store, in which puts and deletes fail while the lock is closed.
@@ -221,6 +238,16 @@ impl Objects {
             }
         })
         .await
+        .inspect_err(|error| self.warn_of_failed_delete(key, error))
+    }
+
+    /// No statement fails when deletes do, so without a warning the store would fill up unnoticed.
+    fn warn_of_failed_delete(&self, key: &str, error: &ObjectError) {
+        let mut warned = self.delete_warned.lock();
+        if warned.is_none_or(|at| clock::since(at) >= DELETE_WARNING_EVERY) {
+            *warned = Some(clock::now());
+            tracing::warn!(key, %error, page = "docs/operating/s3.md", "cannot delete an object: its space is not freed");
+        }
     }
 
     /// The objects whose keys begin with `prefix`, whole parts of it (`segments/12` does not find `segments/123/…`), by key.

@@ -1,5 +1,6 @@
 //! Buckets, by the `object_store` crate: signing, retries, conditional puts.
 
+use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +13,12 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::{BackoffConfig, ClientOptions, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, RetryConfig};
+use quire_kit::Backoff;
 
+use crate::credentials::{CredentialsFile, Environment};
 use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
+use crate::s3_delete::S3Delete;
 use crate::timeouts::{Brought, Failure, Way, first_answer, first_answer_to_put};
 
 /// Ranges this near are one request: 256 KiB cost 2 ms of a 1 Gbit/s link, a request costs 10 to 50.
@@ -34,6 +38,7 @@ pub(crate) struct Remote {
     store: Arc<dyn ObjectStore>,
     /// The same, with a new connection for each request.
     over_new_connections: Arc<dyn ObjectStore>,
+    s3_delete: Option<Arc<S3Delete>>,
     prefix: Path,
 }
 
@@ -54,38 +59,50 @@ impl Remote {
             max_retries: RETRIES_MAX,
             retry_timeout: RETRY_TIMEOUT,
         };
-        let build = |change: fn(ClientOptions) -> ClientOptions| -> Result<Arc<dyn ObjectStore>, ObjectError> {
-            let (url, retry) = (url.clone(), retry.clone());
-            let store: Result<Arc<dyn ObjectStore>, object_store::Error> = match scheme {
-                "s3" | "s3a" => AmazonS3Builder::from_env()
-                    .with_url(url)
-                    .with_conditional_put(S3ConditionalPut::ETagMatch)
-                    .with_retry(retry)
-                    .with_client_options(change(client_options("AWS_")))
-                    .build()
-                    .map(|s| Arc::new(s) as _),
-                "gs" => GoogleCloudStorageBuilder::from_env()
-                    .with_url(url)
-                    .with_retry(retry)
-                    .with_client_options(change(client_options("GOOGLE_")))
-                    .build()
-                    .map(|s| Arc::new(s) as _),
-                _ => MicrosoftAzureBuilder::from_env()
-                    .with_url(url)
-                    .with_retry(retry)
-                    .with_client_options(change(client_options("AZURE_")))
-                    .build()
-                    .map(|s| Arc::new(s) as _),
-            };
-            store.map_err(|e| bad(e.to_string()))
-        };
-        let (store, over_new_connections) = (build(|options| options)?, build(|options| options.with_pool_max_idle_per_host(0))?);
-        Ok(Remote { store, over_new_connections, prefix })
+        Remote::connect(scheme, url, retry, prefix, &Environment::of_process()).map_err(|error| bad(error.to_string()))
+    }
+
+    fn connect(scheme: &str, url: String, retry: RetryConfig, prefix: Path, environment: &Environment) -> Result<Remote, Box<dyn Error>> {
+        let unpooled = |options: &ClientOptions| options.clone().with_pool_max_idle_per_host(0);
+        match scheme {
+            "s3" | "s3a" => {
+                let mut builder = environment.configure("AWS_", AmazonS3Builder::new(), AmazonS3Builder::with_config);
+                if let Some(file) = CredentialsFile::open(environment)? {
+                    builder = builder.with_credentials(file);
+                }
+                let builder = builder.with_url(url).with_retry(retry).with_conditional_put(S3ConditionalPut::ETagMatch);
+                let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
+                let options = client_options(environment, "AWS_");
+                let store = build(options.clone())?;
+                let s3_delete = Some(Arc::new(S3Delete::new(store.clone(), &options)?));
+                Ok(Remote { store, over_new_connections: build(unpooled(&options))?, s3_delete, prefix })
+            }
+            "gs" => {
+                let mut builder = GoogleCloudStorageBuilder::new().with_url(url).with_retry(retry);
+                if let Some(path) = environment.get("SERVICE_ACCOUNT") {
+                    builder = builder.with_service_account_path(path);
+                }
+                let builder = environment.configure("GOOGLE_", builder, GoogleCloudStorageBuilder::with_config);
+                let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
+                let options = client_options(environment, "GOOGLE_");
+                Ok(Remote { over_new_connections: build(unpooled(&options))?, store: build(options)?, s3_delete: None, prefix })
+            }
+            _ => {
+                let mut builder = environment.configure("AZURE_", MicrosoftAzureBuilder::new(), MicrosoftAzureBuilder::with_config);
+                if let Some(endpoint) = environment.get("IDENTITY_ENDPOINT") {
+                    builder = builder.with_msi_endpoint(endpoint);
+                }
+                let builder = builder.with_url(url).with_retry(retry);
+                let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
+                let options = client_options(environment, "AZURE_");
+                Ok(Remote { over_new_connections: build(unpooled(&options))?, store: build(options)?, s3_delete: None, prefix })
+            }
+        }
     }
 
     /// A bucket to which there is one way.
     pub(crate) fn over(store: Arc<dyn ObjectStore>) -> Remote {
-        Remote { store: store.clone(), over_new_connections: store, prefix: Path::default() }
+        Remote { store: store.clone(), over_new_connections: store, s3_delete: None, prefix: Path::default() }
     }
 
     fn store(&self, way: Way) -> Arc<dyn ObjectStore> {
@@ -96,11 +113,30 @@ impl Remote {
     }
 
     pub(crate) async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
-        match self.create(key, &bytes).await? {
-            Ok(_) => Ok(PutOutcome::Written),
-            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => Ok(PutOutcome::Existed),
-            Err(error @ object_store::Error::NotFound { .. }) => Err(ObjectError::Denied { reason: format!("no such bucket: {error}") }),
-            Err(error) => Err(ObjectError::of_store(key, &error)),
+        let (mut backoff, mut retries) = (Backoff::new(BACKOFF_FIRST, BACKOFF_MAX), 0);
+        loop {
+            let conflict = match self.create(key, &bytes).await? {
+                Ok(()) => return Ok(PutOutcome::Written),
+                Err(error) if is_conflict(&error) => error,
+                Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
+                    return Ok(PutOutcome::Existed);
+                }
+                Err(error @ object_store::Error::NotFound { .. }) => {
+                    return Err(ObjectError::Denied { reason: format!("no such bucket: {error}") });
+                }
+                Err(error) => return Err(ObjectError::of_store(key, &error)),
+            };
+            // 409 means "exists" on Azure, and "another request for this key is under way, try again" on S3. Only the object can tell.
+            match self.head(key).await {
+                Ok(_) => return Ok(PutOutcome::Existed),
+                Err(ObjectError::NotFound { .. }) if retries < RETRIES_MAX => retries += 1,
+                Err(ObjectError::NotFound { .. }) => {
+                    let cause = conflict.source().map_or_else(|| conflict.to_string(), ToString::to_string);
+                    return Err(ObjectError::Unavailable { reason: cause });
+                }
+                Err(error) => return Err(error),
+            }
+            backoff.wait().await;
         }
     }
 
@@ -172,6 +208,9 @@ impl Remote {
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), ObjectError> {
+        if let Some(s3) = &self.s3_delete {
+            return s3.delete(&self.path(key)).await;
+        }
         match self.store.delete(&self.path(key)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(ObjectError::of_store(key, &error)),
@@ -221,10 +260,15 @@ impl Filling {
     }
 }
 
+/// The crate reports 409 as `AlreadyExists`, like a failed condition, and keeps the status only in the text.
+fn is_conflict(error: &object_store::Error) -> bool {
+    matches!(error, object_store::Error::AlreadyExists { source, .. } if source.to_string().contains("409 Conflict"))
+}
+
 /// Timeouts, and what the environment says of plain HTTP: given options replace those a builder read there.
-fn client_options(prefix: &str) -> ClientOptions {
-    let allow_http =
-        std::env::var(format!("{prefix}ALLOW_HTTP")).is_ok_and(|v| matches!(v.to_ascii_lowercase().as_str(), "1" | "true" | "yes" | "on"));
+fn client_options(environment: &Environment, prefix: &str) -> ClientOptions {
+    let allow_http = environment.get(&format!("{prefix}ALLOW_HTTP"));
+    let allow_http = allow_http.is_some_and(|value| matches!(value.to_ascii_lowercase().as_str(), "1" | "true" | "yes" | "on"));
     ClientOptions::new().with_allow_http(allow_http).with_connect_timeout(CONNECT_TIMEOUT).with_timeout(REQUEST_TIMEOUT)
 }
 
