@@ -9,11 +9,14 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig, ServerConnection, SupportedCipherSuite};
 use x509_certificate::X509Certificate;
 
 use crate::stream::Stream;
+
+mod client_verifier;
+use client_verifier::ClientVerifier;
 
 /// What a client of PostgreSQL's protocol says that it speaks; who begins with TLS unasked has to.
 const PROTOCOL: &[u8] = b"postgresql";
@@ -63,9 +66,7 @@ impl Tls {
                 for authority in read_certificates(authorities).map_err(|error| format!("the authorities of clients: {error}"))? {
                     roots.add(authority).map_err(|error| format!("an authority of clients: {error}"))?;
                 }
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-                // A client needs none where its rule does not ask for one.
-                builder.with_client_cert_verifier(verifier.allow_unauthenticated().build().map_err(|e| e.to_string())?)
+                builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(roots, provider())?))
             }
         };
         let mut config = builder.with_single_cert(chain, key).map_err(|error| format!("the certificate and its key: {error}"))?;
