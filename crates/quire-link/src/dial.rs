@@ -10,6 +10,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::Trust;
+use crate::trust::is_tls_error;
 
 /// A channel to a storage node that connects when it is first used, and anew when the connection breaks.
 pub fn dial(endpoint: &Endpoint, trust: Option<Arc<Trust>>) -> Channel {
@@ -28,7 +29,7 @@ async fn encrypted(uri: Uri, trust: Arc<Trust>) -> io::Result<TokioIo<tokio_rust
     let name = ServerName::try_from(bare.to_string()).map_err(io::Error::other)?;
     let connector = TlsConnector::from(trust.configs().await.client.clone());
     let stream = connector.connect(name, stream).await.inspect_err(|error| {
-        if trust.may_tell() {
+        if is_tls_error(error) && trust.may_tell() {
             tracing::warn!(%uri, %error, page = "docs/operating/ports.md", "a storage node and this node do not accept each other's certificates");
         }
     })?;

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 use x509_certificate::X509Certificate;
 
 /// What a node is to others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A storage node, by its number.
     Storage(u64),
@@ -51,20 +53,31 @@ impl Identity {
 
     /// Of a certificate in DER that was found good.
     pub(crate) fn of_certificate(certificate: &[u8]) -> Option<Identity> {
-        let certificate = X509Certificate::from_der(certificate).ok()?;
-        let names = certificate.iter_extensions().find(|extension| extension.id.to_string() == ALTERNATIVE_NAMES)?;
-        let names = names.value.to_bytes();
-        let (SEQUENCE, mut names, _) = element(&names)? else { return None };
-        while let Some((tag, value, rest)) = element(names) {
-            if tag == URI
-                && let Some(identity) = std::str::from_utf8(value).ok().and_then(Identity::parse)
-            {
-                return Some(identity);
-            }
-            names = rest;
-        }
-        None
+        find_uri(certificate, Identity::parse)
     }
+}
+
+/// The cluster that a certificate in PEM names, be it a node's or an authority's.
+pub fn cluster_of(pem: &[u8]) -> Option<String> {
+    let certificate = CertificateDer::from_pem_slice(pem).ok()?;
+    find_uri(&certificate, |uri| Some(uri.strip_prefix("quire://")?.split_once('/')?.0.to_string()))
+}
+
+/// The first URI among a certificate's alternative names that `parse` accepts.
+fn find_uri<T>(certificate: &[u8], parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+    let certificate = X509Certificate::from_der(certificate).ok()?;
+    let names = certificate.iter_extensions().find(|extension| extension.id.to_string() == ALTERNATIVE_NAMES)?;
+    let names = names.value.to_bytes();
+    let (SEQUENCE, mut names, _) = element(&names)? else { return None };
+    while let Some((tag, value, rest)) = element(names) {
+        if tag == URI
+            && let Some(parsed) = std::str::from_utf8(value).ok().and_then(&parse)
+        {
+            return Some(parsed);
+        }
+        names = rest;
+    }
+    None
 }
 
 /// The extension with a certificate's alternative names (RFC 5280, 4.2.1.6), and the tags of what is read of it.

@@ -9,16 +9,18 @@
 #![forbid(unsafe_code)]
 
 mod identity;
-pub use identity::{Identity, Role};
+pub use identity::{Identity, Role, cluster_of};
 
 mod trust;
-pub use trust::{Trust, TrustError, TrustFiles};
+pub use trust::{Trust, TrustError, TrustFiles, verify_signed_by};
 
 mod dial;
 pub use dial::dial;
 
 mod listen;
 pub use listen::{Caller, Connection, incoming};
+
+mod unencrypted;
 
 mod guard;
 pub use guard::{Guard, Guarded};

@@ -17,7 +17,8 @@ use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{Connected, TcpIncoming};
 
-use crate::{Identity, Trust};
+use crate::trust::is_tls_error;
+use crate::{Identity, Trust, unencrypted};
 
 /// A handshake takes two round trips; who takes so long is gone, or means no good.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -61,7 +62,9 @@ pub fn incoming(listener: TcpListener, trust: Option<Arc<Trust>>) -> Pin<Box<dyn
                         match clock::timeout(HANDSHAKE, shake(stream, &trust)).await {
                             // The server has stopped otherwise.
                             Ok(Ok(connection)) => drop(accepted.send(Ok(connection)).await),
-                            Ok(Err(error)) if trust.may_tell() => tracing::info!(%peer, %error, "a node was not let in"),
+                            Ok(Err(error)) if is_refusal(&error) && trust.may_tell() => {
+                                tracing::info!(%peer, %error, "a node was not let in")
+                            }
                             Err(_) if trust.may_tell() => tracing::info!(%peer, "a TLS handshake took too long"),
                             Ok(Err(_)) | Err(_) => {}
                         }
@@ -79,15 +82,30 @@ pub fn incoming(listener: TcpListener, trust: Option<Arc<Trust>>) -> Pin<Box<dyn
 
 async fn shake(stream: TcpStream, trust: &Arc<Trust>) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
+    if unencrypted::is_unencrypted(&stream).await? {
+        if let Err(error) = unencrypted::refuse(stream).await {
+            tracing::debug!(%error, "a client without a certificate left before the end of the answer");
+        }
+        return Err(refusal("it has no certificate: give it --node-ca, --node-cert and --node-key".into()));
+    }
     let configs = trust.configs().await;
     let stream = TlsAcceptor::from(configs.server.clone()).accept(stream).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let identity = certificate.and_then(|certificate| Identity::of_certificate(certificate));
     match identity {
         Some(identity) if identity.cluster == configs.own.cluster => Ok(Connection::Encrypted(Box::new(stream), identity)),
-        Some(other) => Err(io::Error::other(format!("it is {other}, and not of cluster {}", configs.own.cluster))),
-        None => Err(io::Error::other("its certificate does not say what it is")),
+        Some(other) => Err(refusal(format!("it is {other}, and not of cluster {}", configs.own.cluster))),
+        None => Err(refusal("its certificate does not say what it is".into())),
     }
+}
+
+fn refusal(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, reason)
+}
+
+/// False if the connection only broke, as that of a dying node or of a port probe does.
+fn is_refusal(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::PermissionDenied || is_tls_error(error)
 }
 
 impl Connected for Connection {

@@ -16,6 +16,7 @@ use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, RootCertStore, ServerConfig, SignatureScheme,
 };
+use x509_certificate::X509Certificate;
 
 use crate::{Identity, Role};
 
@@ -63,6 +64,8 @@ pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) own: Identity,
+    /// When the first certificate of the node's chain expires, as time since 1970.
+    expires: Duration,
 }
 
 impl Trust {
@@ -76,6 +79,11 @@ impl Trust {
     /// Who the node is.
     pub fn identity(&self) -> Identity {
         self.current.lock().1.own.clone()
+    }
+
+    /// When the node's certificate expires, as time since 1970. The files are read again.
+    pub async fn expires(self: &Arc<Self>) -> Duration {
+        self.configs().await.expires
     }
 
     /// Whether to say that somebody was not accepted. Nodes try again many times a second: one line in ten seconds says it.
@@ -113,15 +121,12 @@ fn read(files: &TrustFiles) -> Result<Contents, String> {
 }
 
 fn configs([authority, certificate, key]: &Contents) -> Result<Configs, String> {
-    let mut roots = RootCertStore::empty();
-    for authority in certificates(authority).map_err(|error| format!("the authority of nodes: {error}"))? {
-        roots.add(authority).map_err(|error| format!("the authority of nodes: {error}"))?;
-    }
-    let roots = Arc::new(roots);
+    let roots = Arc::new(roots(authority)?);
     let chain = certificates(certificate).map_err(|error| format!("the certificate of this node: {error}"))?;
     let own = chain.first().and_then(|certificate| Identity::of_certificate(certificate));
     let own =
         own.ok_or("the certificate of this node does not say what it is, as in quire://main/compute: `quire admin certs` makes such")?;
+    let expires = expiry(&chain)?;
     let key = || PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("the key of this node: {error}"));
     let bad = |error: TlsError| format!("the certificate of this node and its key: {error}");
 
@@ -135,7 +140,42 @@ fn configs([authority, certificate, key]: &Contents) -> Result<Configs, String> 
     let client = client.dangerous().with_custom_certificate_verifier(is_storage);
     let mut client = client.with_client_auth_cert(chain, key()?).map_err(bad)?;
     client.alpn_protocols = vec![HTTP2.to_vec()];
-    Ok(Configs { server: Arc::new(server), client: Arc::new(client), own })
+    Ok(Configs { server: Arc::new(server), client: Arc::new(client), own, expires })
+}
+
+/// When the first certificate of a chain expires; an error if that has passed. Handshakes do not check the dates of an authority.
+fn expiry(chain: &[CertificateDer<'_>]) -> Result<Duration, String> {
+    let ends: Result<Vec<_>, _> =
+        chain.iter().map(|der| X509Certificate::from_der(der).map(|parsed| parsed.validity_not_after())).collect();
+    let end = ends.map_err(|error| format!("the certificate of this node: {error}"))?.into_iter().min().unwrap_or_default();
+    let expires = Duration::from_secs(u64::try_from(end.timestamp()).unwrap_or(0));
+    match expires < clock::wall() {
+        true => Err(format!("the certificate of this node expired at {end}: renew it with `quire admin certs` (docs/operating/ports.md)")),
+        false => Ok(expires),
+    }
+}
+
+/// Checks that nodes which have `authority` accept the signature on `certificate`. Both are in PEM.
+pub fn verify_signed_by(certificate: &[u8], authority: &[u8]) -> Result<(), TrustError> {
+    let certificate = CertificateDer::from_pem_slice(certificate).map_err(|error| TrustError(error.to_string()))?;
+    let (roots, now) = (roots(authority).map_err(TrustError)?, UnixTime::since_unix_epoch(clock::wall()));
+    let algorithms = provider().signature_verification_algorithms.all;
+    ParsedCertificate::try_from(&certificate)
+        .and_then(|certificate| verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms))
+        .map_err(|error| TrustError(error.to_string()))
+}
+
+/// Whether TLS itself failed a handshake. Otherwise the connection broke, which says nothing about certificates.
+pub(crate) fn is_tls_error(error: &std::io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<TlsError>())
+}
+
+fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for authority in certificates(pem).map_err(|error| format!("the authority of nodes: {error}"))? {
+        roots.add(authority).map_err(|error| format!("the authority of nodes: {error}"))?;
+    }
+    Ok(roots)
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {

@@ -1,14 +1,17 @@
 //! `quire admin certs`: an authority for the nodes of a cluster, and what it signs.
+//!
+//! The command never replaces a key or an authority, and writes nothing before every new certificate has been verified against `ca.crt`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use chrono::{DateTime, Datelike, Days, NaiveDate};
-use quire_kit::clock;
+use quire_kit::{clock, say};
 use quire_link::{Identity, Role};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
@@ -16,40 +19,115 @@ use rcgen::{
 
 use crate::cli::Certs;
 
+pub(crate) mod expiry;
+
 /// How much longer than what it signs the authority lasts.
 const AUTHORITY_YEARS: u64 = 10;
+/// The cluster and its storage nodes, unless the flags or the directory name others.
+const DEFAULT_CLUSTER: &str = "main";
+const DEFAULT_NODES: [u64; 3] = [1, 2, 3];
+
+/// Files to write, by name, each key before its certificate.
+type NewFiles = Vec<(String, String)>;
 
 /// Makes an authority, or takes the one that is there, and a certificate for each storage node, for compute nodes and for people.
 pub(crate) fn make(args: &Certs) -> anyhow::Result<ExitCode> {
     let dir = &args.dir;
     let now = i64::try_from(clock::wall().as_secs()).ok().and_then(|now| DateTime::from_timestamp(now, 0));
     let today = now.context("the clock is wrong")?.date_naive();
-    std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    let authority = authority(dir, today)?;
-    let storage = args.nodes.iter().map(|node| (format!("storage-{node}"), Role::Storage(node.0)));
-    let others = [("compute".to_string(), Role::Compute), ("admin".to_string(), Role::Admin)];
     let until = today.checked_add_days(Days::new(args.days.into())).context("--days is too much")?;
-    for (name, role) in storage.chain(others) {
-        let identity = Identity { cluster: args.cluster.clone(), role };
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    let existing = existing_certificates(dir)?;
+    let cluster = match &args.cluster {
+        Some(cluster) => cluster.clone(),
+        None => cluster_of_directory(dir, &existing)?,
+    };
+
+    let mut files = NewFiles::new();
+    let (issuer, authority) = authority(dir, &cluster, !existing.is_empty(), today, &mut files)?;
+    let is_new_authority = !files.is_empty();
+    let roles = roles_to_sign(args, &cluster, &existing);
+    for role in &roles {
+        let identity = Identity { cluster: cluster.clone(), role: *role };
         let mut params = params(&identity.to_string(), today, until)?;
         params.subject_alt_names = vec![SanType::URI(identity.to_string().try_into()?)];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &authority)?;
-        write(dir, &format!("{name}.key"), &key.serialize_pem(), 0o600)?;
-        write(dir, &format!("{name}.crt"), &certificate.pem(), 0o644)?;
+        let key = key(dir, &format!("{}.key", file_stem(*role)), &mut files)?;
+        let certificate = params.signed_by(&key, &issuer)?.pem();
+        quire_link::verify_signed_by(certificate.as_bytes(), authority.as_bytes())
+            .with_context(|| format!("ca.key and ca.crt in {} are not one authority that this command made", dir.display()))?;
+        files.push((format!("{}.crt", file_stem(*role)), certificate));
     }
-    quire_kit::say!(
-        "Certificates for cluster {} are in {}, good until {until}. Each node needs ca.crt and its own:\n",
-        args.cluster,
-        dir.display()
-    );
-    quire_kit::say!("    quire storage --node-id 1 --node-ca ca.crt --node-cert storage-1.crt --node-key storage-1.key …");
-    quire_kit::say!("    quire compute --node-ca ca.crt --node-cert compute.crt --node-key compute.key …\n");
-    quire_kit::say!("Keep ca.key elsewhere: whoever has it can add nodes.");
+    for (name, text) in &files {
+        write(dir, name, text)?;
+    }
+
+    let names: Vec<String> = roles.into_iter().map(file_stem).collect();
+    say!("Certificates for cluster {cluster} are in {}, good until {until}: {}.", dir.display(), names.join(", "));
+    if is_new_authority {
+        say!("Their authority is new: nodes that have another ca.crt do not accept them.");
+    }
+    say!("Each node needs ca.crt and its own:\n");
+    say!("    quire storage --node-id 1 --node-ca ca.crt --node-cert storage-1.crt --node-key storage-1.key …");
+    say!("    quire compute --node-ca ca.crt --node-cert compute.crt --node-key compute.key …\n");
+    say!("Keep this directory off the nodes: whoever has ca.key can add nodes, and you need it to renew the certificates.");
     Ok(ExitCode::SUCCESS)
+}
+
+fn file_stem(role: Role) -> String {
+    match role {
+        Role::Storage(node) => format!("storage-{node}"),
+        Role::Compute => "compute".to_string(),
+        Role::Admin => "admin".to_string(),
+    }
+}
+
+/// The cluster of each certificate in the directory that has a name which this command gives.
+fn existing_certificates(dir: &Path) -> anyhow::Result<BTreeMap<Role, Option<String>>> {
+    let mut existing = BTreeMap::new();
+    for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        let role = match name.strip_suffix(".crt") {
+            Some("compute") => Some(Role::Compute),
+            Some("admin") => Some(Role::Admin),
+            stem => stem.and_then(|stem| stem.strip_prefix("storage-")?.parse().ok()).map(Role::Storage),
+        };
+        if let Some(role) = role {
+            existing.insert(role, cluster_of_file(dir, &name)?);
+        }
+    }
+    Ok(existing)
+}
+
+fn cluster_of_file(dir: &Path, name: &str) -> anyhow::Result<Option<String>> {
+    Ok(read(dir, name)?.and_then(|pem| quire_link::cluster_of(pem.as_bytes())))
+}
+
+/// The cluster that the certificates name, or else the one that the authority was made for.
+fn cluster_of_directory(dir: &Path, existing: &BTreeMap<Role, Option<String>>) -> anyhow::Result<String> {
+    let clusters: BTreeSet<&str> = existing.values().filter_map(Option::as_deref).collect();
+    match clusters.into_iter().collect::<Vec<_>>()[..] {
+        [] => Ok(cluster_of_file(dir, "ca.crt")?.unwrap_or_else(|| DEFAULT_CLUSTER.to_string())),
+        [cluster] => Ok(cluster.to_string()),
+        ref several => bail!("{} has certificates of the clusters {}: choose one with --cluster", dir.display(), several.join(" and ")),
+    }
+}
+
+/// If `--nodes` names new nodes only, they are added and the other certificates stay. Otherwise the command renews.
+fn roles_to_sign(args: &Certs, cluster: &str, existing: &BTreeMap<Role, Option<String>>) -> BTreeSet<Role> {
+    let mut roles: BTreeSet<Role> = args.nodes.iter().map(|node| Role::Storage(node.0)).collect();
+    let is_missing = |role: &Role| existing.get(role).and_then(Option::as_deref) != Some(cluster);
+    let only_adds = !roles.is_empty() && roles.iter().all(is_missing);
+    if roles.is_empty() {
+        roles.extend(existing.keys().filter(|role| matches!(role, Role::Storage(_))));
+    }
+    if roles.is_empty() {
+        roles.extend(DEFAULT_NODES.map(Role::Storage));
+    }
+    roles.extend([Role::Compute, Role::Admin].into_iter().filter(|role| !only_adds || is_missing(role)));
+    roles
 }
 
 fn params(name: &str, from: NaiveDate, until: NaiveDate) -> anyhow::Result<CertificateParams> {
@@ -63,28 +141,64 @@ fn params(name: &str, from: NaiveDate, until: NaiveDate) -> anyhow::Result<Certi
     Ok(params)
 }
 
-/// The authority of a directory: its name is always the same, so that its key is all that must be kept.
-fn authority(dir: &Path, today: NaiveDate) -> anyhow::Result<Issuer<'static, KeyPair>> {
+/// The directory's authority and its certificate in PEM. The name of an authority is always the same, so its key is enough to sign with.
+fn authority(
+    dir: &Path,
+    cluster: &str,
+    has_certificates: bool,
+    today: NaiveDate,
+    files: &mut NewFiles,
+) -> anyhow::Result<(Issuer<'static, KeyPair>, String)> {
+    let certificate = read(dir, "ca.crt")?;
+    match read(dir, "ca.key")? {
+        Some(_) => ensure!(certificate.is_some(), "{} has ca.key and no ca.crt", dir.display()),
+        None => ensure!(
+            certificate.is_none() && !has_certificates,
+            "{} has certificates and no ca.key: put ca.key back, or make a new authority in an empty directory",
+            dir.display()
+        ),
+    }
     let until = today.checked_add_days(Days::new(AUTHORITY_YEARS * 365)).unwrap_or(today);
     let mut params = params("Quire nodes", today, until)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key_file = dir.join("ca.key");
-    if key_file.exists() {
-        let key = std::fs::read_to_string(&key_file).with_context(|| format!("cannot read {}", key_file.display()))?;
-        let key = KeyPair::from_pem(&key).with_context(|| format!("{} is no key", key_file.display()))?;
-        ensure!(dir.join("ca.crt").exists(), "{} has ca.key and no ca.crt", dir.display());
-        return Ok(Issuer::new(params, key));
+    // Only the default of --cluster is read from here: the name grants nothing.
+    params.subject_alt_names = vec![SanType::URI(format!("quire://{cluster}/authority").try_into()?)];
+    let key = key(dir, "ca.key", files)?;
+    let certificate = match certificate {
+        Some(certificate) => certificate,
+        None => {
+            let certificate = params.self_signed(&key)?.pem();
+            files.push(("ca.crt".to_string(), certificate.clone()));
+            certificate
+        }
+    };
+    Ok((Issuer::new(params, key), certificate))
+}
+
+/// The key in a file, or a new key for that file. A renewal thus changes one file of a node, and the node never reads half a pair.
+fn key(dir: &Path, name: &str, files: &mut NewFiles) -> anyhow::Result<KeyPair> {
+    if let Some(pem) = read(dir, name)? {
+        return KeyPair::from_pem(&pem).with_context(|| format!("{} is no key", dir.join(name).display()));
     }
     let key = KeyPair::generate()?;
-    write(dir, "ca.key", &key.serialize_pem(), 0o600)?;
-    write(dir, "ca.crt", &params.self_signed(&key)?.pem(), 0o644)?;
-    Ok(Issuer::new(params, key))
+    files.push((name.to_string(), key.serialize_pem()));
+    Ok(key)
+}
+
+/// The text of a file, or `None` if the file does not exist.
+fn read(dir: &Path, name: &str) -> anyhow::Result<Option<String>> {
+    let path = dir.join(name);
+    match std::fs::read_to_string(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        text => text.map(Some).with_context(|| format!("cannot read {}", path.display())),
+    }
 }
 
 /// Puts a file in the place of another at once: a node may read it now.
-fn write(dir: &Path, name: &str, text: &str, mode: u32) -> anyhow::Result<()> {
+fn write(dir: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let (new, path) = (dir.join(format!(".{name}.new")), dir.join(name));
+    let mode = if name.ends_with(".key") { 0o600 } else { 0o644 };
     let written = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&new).and_then(|mut file| {
         file.write_all(text.as_bytes())?;
         file.sync_all()

@@ -16,7 +16,7 @@ use quire_types::NodeId;
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// TOML file with the settings of this command, by the names of its flags
+    /// TOML file with the settings of this command, by the names of its flags; for admin and restore also a node's file
     #[arg(long, global = true, env = "QUIRE_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -186,23 +186,25 @@ pub(crate) struct Compute {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct NodeFiles {
     /// Certificate authority of the nodes, in PEM
-    #[arg(long, env = "QUIRE_NODE_CA", value_name = "FILE", requires_all = ["node_cert", "node_key"])]
+    #[arg(long, env = "QUIRE_NODE_CA", value_name = "FILE")]
     pub(crate) node_ca: Option<PathBuf>,
     /// This node's certificate for others, in PEM
-    #[arg(long, env = "QUIRE_NODE_CERT", value_name = "FILE", requires_all = ["node_ca", "node_key"])]
+    #[arg(long, env = "QUIRE_NODE_CERT", value_name = "FILE")]
     pub(crate) node_cert: Option<PathBuf>,
     /// Its key in PEM, without a passphrase
-    #[arg(long, env = "QUIRE_NODE_KEY", value_name = "FILE", requires_all = ["node_ca", "node_cert"])]
+    #[arg(long, env = "QUIRE_NODE_KEY", value_name = "FILE")]
     pub(crate) node_key: Option<PathBuf>,
 }
 
 impl NodeFiles {
     /// By what this node knows others, if that is set.
     pub(crate) fn open(&self) -> anyhow::Result<Option<Arc<Trust>>> {
-        let (Some(authority), Some(certificate), Some(key)) = (self.node_ca.clone(), self.node_cert.clone(), self.node_key.clone()) else {
-            return Ok(None);
-        };
-        Ok(Some(Trust::open(TrustFiles { authority, certificate, key })?))
+        // Checked here and not by clap, which does not count the values of a configuration file as given.
+        match (self.node_ca.clone(), self.node_cert.clone(), self.node_key.clone()) {
+            (Some(authority), Some(certificate), Some(key)) => Ok(Some(Trust::open(TrustFiles { authority, certificate, key })?)),
+            (None, None, None) => Ok(None),
+            _ => anyhow::bail!("--node-ca, --node-cert and --node-key need each other"),
+        }
     }
 }
 
@@ -334,11 +336,11 @@ pub(crate) struct Certs {
     /// Directory for them; an authority that is there signs more
     #[arg(long, env = "QUIRE_CERTS_DIR", value_name = "DIR", default_value = "quire-certs")]
     pub(crate) dir: PathBuf,
-    /// Name of the cluster: nodes of others are not let in
-    #[arg(long, env = "QUIRE_CLUSTER", value_name = "NAME", default_value = "main", value_parser = cluster_name)]
-    pub(crate) cluster: String,
-    /// Numbers of the storage nodes
-    #[arg(long, env = "QUIRE_CERTS_NODES", value_name = "N", value_delimiter = ',', value_parser = node_id, default_value = "1,2,3")]
+    /// Name of the cluster: nodes of others are not let in. By default that of the directory, or main
+    #[arg(long, env = "QUIRE_CLUSTER", value_name = "NAME", value_parser = cluster_name)]
+    pub(crate) cluster: Option<String>,
+    /// Numbers of the storage nodes. By default those of the directory, or 1,2,3
+    #[arg(long, env = "QUIRE_CERTS_NODES", value_name = "N", value_delimiter = ',', value_parser = node_id)]
     pub(crate) nodes: Vec<NodeId>,
     /// Days until they expire
     #[arg(long, env = "QUIRE_CERTS_DAYS", value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]

@@ -13,7 +13,7 @@ use quire_sql::{Engine, EngineOptions};
 use tokio::net::TcpListener;
 
 use crate::cli::{Compute, ComputeMemory};
-use crate::{allocator, http, life};
+use crate::{allocator, certs, http, life};
 
 pub(crate) mod access;
 
@@ -31,9 +31,10 @@ async fn serve(args: Compute) -> anyhow::Result<ExitCode> {
     life::stop_at_signal(&shutdown)?;
     let access = access::open(&args.access, &shutdown)?;
     let storage = Storage { addresses: args.storage, trust: args.node.open()? };
+    let certificate = storage.trust.clone().map(|trust| certs::expiry::watch(trust, shutdown.clone()));
     let node = start(args.listen, access, storage, args.cache_dir, args.cache_disk.as_u64(), args.memory, shutdown.clone()).await?;
     if let Some(address) = args.http {
-        http::serve(address, metrics, vec![node.readiness()], shutdown.clone()).await?;
+        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), shutdown.clone()).await?;
     }
     node.stopped().await?;
     Ok(ExitCode::SUCCESS)

@@ -1,5 +1,8 @@
 //! Settings from the command line, then the environment, then the file given by `--config`, then the defaults.
+//!
+//! `quire restore` and `quire admin` also take the file of a storage or compute node, and use the settings that concern them.
 
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -23,7 +26,7 @@ impl From<clap::Error> for Failure {
 
 /// This process's settings.
 pub(crate) fn read() -> Result<Cli, Failure> {
-    let args: Vec<std::ffi::OsString> = std::env::args_os().collect();
+    let args: Vec<OsString> = std::env::args_os().collect();
     let Some(path) = config_path(&args) else { return Ok(Cli::from_arg_matches(&Cli::command().get_matches_from(args))?) };
     // What the file gives are defaults: the command line and the environment go before them.
     let command = with_defaults(Path::new(&path), &args).map_err(Failure::File)?;
@@ -32,7 +35,7 @@ pub(crate) fn read() -> Result<Cli, Failure> {
 }
 
 /// The file named by the flag or the environment. Found by hand, because the file decides what else is required.
-fn config_path(args: &[std::ffi::OsString]) -> Option<std::ffi::OsString> {
+fn config_path(args: &[OsString]) -> Option<OsString> {
     let texts: Vec<&str> = args.iter().map(|a| a.to_str().unwrap_or_default()).collect();
     for (i, text) in texts.iter().enumerate().skip(1) {
         if *text == "--config" {
@@ -46,33 +49,64 @@ fn config_path(args: &[std::ffi::OsString]) -> Option<std::ffi::OsString> {
 }
 
 /// The command line's grammar, in which the file's settings are the defaults of the command that is run.
-fn with_defaults(path: &Path, args: &[std::ffi::OsString]) -> anyhow::Result<clap::Command> {
+fn with_defaults(path: &Path, args: &[OsString]) -> anyhow::Result<clap::Command> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read the configuration file {}", path.display()))?;
     let file: toml::Table = text.parse().with_context(|| format!("{} is not TOML", path.display()))?;
     let mut command = Cli::command();
     // `quire tpch load` has its settings two levels down; the file is for the innermost command.
     let words: Vec<String> = args.iter().skip(1).filter_map(|a| a.to_str()).map(str::to_string).collect();
-    apply(&mut command, &words, &file).with_context(|| format!("in {}", path.display()))?;
+    apply(&mut command, &words, &file, false).with_context(|| format!("in {}", path.display()))?;
     Ok(command)
 }
 
-fn apply(command: &mut clap::Command, words: &[String], file: &toml::Table) -> anyhow::Result<()> {
+fn apply(command: &mut clap::Command, words: &[String], file: &toml::Table, takes_node_files: bool) -> anyhow::Result<()> {
     if let Some((at, name)) = words.iter().enumerate().find(|(_, w)| command.find_subcommand(w.as_str()).is_some()) {
         let (name, rest) = (name.clone(), words[at + 1..].to_vec());
         let inner = command.find_subcommand_mut(&name).context("a subcommand that was just found")?;
-        return apply(inner, &rest, file);
+        return apply(inner, &rest, file, takes_node_files || matches!(name.as_str(), "admin" | "restore"));
     }
     ensure!(!command.is_subcommand_required_set(), "a configuration file is for one command: say which");
+    let (mut of_node, mut own) = (vec![], vec![]);
     for (key, value) in file {
         let flag = key.replace('_', "-");
-        let known = command.get_arguments().find(|a| a.get_long() == Some(flag.as_str())).map(|a| a.get_id().clone());
-        let Some(id) = known else { bail!("unknown setting \"{key}\"") };
-        let value = setting(value).with_context(|| format!("the setting \"{key}\""))?;
+        let value = || setting(value).with_context(|| format!("the setting \"{key}\""));
+        if let Some(arg) = find_flag(command, &flag) {
+            own.push((arg.get_id().clone(), value()?));
+        } else if takes_node_files && let Some(variable) = variable_of_node_flag(&flag) {
+            of_node.extend(from_node_setting(command, &variable, value()?));
+        } else {
+            bail!("unknown setting \"{key}\"");
+        }
+    }
+    // The command's own settings come last, and so they win.
+    for (id, value) in of_node.into_iter().chain(own) {
         let with_default = |arg: clap::Arg| arg.default_value(value).required(false);
         let taken = std::mem::replace(command, clap::Command::new("quire"));
         *command = taken.mut_arg(id, with_default);
     }
     Ok(())
+}
+
+fn find_flag<'a>(command: &'a clap::Command, flag: &str) -> Option<&'a clap::Arg> {
+    command.get_arguments().find(|arg| arg.get_long() == Some(flag))
+}
+
+/// The environment variable of a flag of `quire storage` or `quire compute`.
+fn variable_of_node_flag(flag: &str) -> Option<OsString> {
+    let quire = Cli::command();
+    ["storage", "compute"].into_iter().find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
+}
+
+/// The flag of `command` that a node's setting fills, if any, with its value. It is the flag with the same environment variable, as `--from`
+/// is for `object-store`; and `peers`, without the nodes' numbers, fills `--storage`.
+fn from_node_setting(command: &clap::Command, variable: &OsStr, value: String) -> Option<(clap::Id, String)> {
+    let (variable, value) = if variable == "QUIRE_PEERS" {
+        let addresses: Vec<&str> = value.split(',').map(|peer| peer.split_once('=').map_or(peer, |(_, address)| address)).collect();
+        (OsStr::new("QUIRE_STORAGE"), addresses.join(","))
+    } else {
+        (variable, value)
+    };
+    command.get_arguments().find(|arg| arg.get_env() == Some(variable)).map(|arg| (arg.get_id().clone(), value))
 }
 
 /// A value as the command line would have it: lists with commas.
@@ -92,7 +126,7 @@ mod tests {
     fn parse(words: &[&str], file: &str) -> anyhow::Result<Cli> {
         let mut command = Cli::command();
         let words: Vec<String> = words.iter().map(|w| (*w).to_string()).collect();
-        apply(&mut command, &words, &file.parse()?)?;
+        apply(&mut command, &words, &file.parse()?, false)?;
         let matches = command.try_get_matches_from(std::iter::once("quire".to_string()).chain(words))?;
         Ok(Cli::from_arg_matches(&matches)?)
     }
@@ -111,6 +145,17 @@ mod tests {
         assert_eq!(args.storage, ["a:1", "b:2"]);
         assert_eq!(args.memory.cache_memory.map(|size| size.as_u64()), Some(2 << 30), "the command line goes first");
         assert_eq!(args.memory.max_connections, 7);
+    }
+
+    #[test]
+    fn only_the_commands_of_operators_take_the_file_of_another() {
+        let file = "peers = [\"1=a:1\", \"2=b:2\"]\nobject-store = \"file:///nodes\"\nseal-rows = 7";
+        let parsed = |words: &[&str], file: &str| format!("{:?}", parse(words, file));
+        assert!(parsed(&["admin", "members", "remove", "2"], file).contains(r#"storage: ["a:1", "b:2"]"#));
+        assert!(parsed(&["admin", "verify"], file).contains("file:///nodes"));
+        assert!(parsed(&["admin", "verify"], &format!("from = \"file:///own\"\n{file}")).contains("file:///own"));
+        assert!(parsed(&["admin", "verify"], "object-stor = 1").contains("unknown setting"));
+        assert!(parsed(&["compute", "--storage", "a:1"], file).contains("unknown setting"));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use quire_kit::{Backoff, Shutdown, telemetry};
 use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
 
 use crate::cli::{Seal, Storage, Upkeep};
-use crate::{allocator, http, life};
+use crate::{allocator, certs, http, life};
 
 /// Between the end of a node whose log has failed and its next start.
 const RESTART_FIRST: Duration = Duration::from_millis(500);
@@ -35,10 +35,12 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
     let shutdown = Shutdown::new();
     life::stop_at_signal(&shutdown)?;
     let http_address = args.http;
-    let node = Supervised::start(options(args)?, shutdown.clone()).await?;
+    let options = options(args)?;
+    let certificate = options.trust.clone().map(|trust| certs::expiry::watch(trust, shutdown.clone()));
+    let node = Supervised::start(options, shutdown.clone()).await?;
     tracing::info!(address = %node.address, "storage node is listening");
     if let Some(address) = http_address {
-        http::serve(address, metrics, vec![node.readiness()], shutdown).await?;
+        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), shutdown).await?;
     }
     match node.run().await {
         Err(error @ StorageError::Removed(_)) => {
