@@ -30,8 +30,8 @@ x-storage: &storage
     QUIRE_OBJECT_STORE: s3://quire/cluster
   command: [storage]
   depends_on:
-    bucket:
-      condition: service_completed_successfully
+    s3:
+      condition: service_healthy
     certs:
       condition: service_completed_successfully
   healthcheck: &ready
@@ -108,7 +108,7 @@ services:
     healthcheck:
       disable: true
 
-  # by which nodes know each other; made anew at each `up`, by the same authority
+  # by which nodes know each other; renewed at each `up`, by the same authority
   certs:
     <<: *quire
     restart: "no"
@@ -119,31 +119,19 @@ services:
 
   # Any S3 server will do that has conditional writes (If-None-Match): segments are put only if absent.
   s3:
-    image: minio/minio:RELEASE.2025-09-07T16-13-09Z
+    image: chrislusf/seaweedfs:4.48
     restart: unless-stopped
-    command: [server, /data, --console-address, ":9001"]
+    command: [mini, -dir=/data, -bucket=quire, -s3.port=9000, -webdav=false, -admin.ui=false, -master.telemetry=false]
     environment:
-      MINIO_ROOT_USER: ${QUIRE_S3_KEY:-quire}
-      MINIO_ROOT_PASSWORD: ${QUIRE_S3_SECRET:-quire-secret}
-    ports: ["127.0.0.1:9001:9001"]
-    volumes: [s3:/data]
+      AWS_ACCESS_KEY_ID: ${QUIRE_S3_KEY:-quire}
+      AWS_SECRET_ACCESS_KEY: ${QUIRE_S3_SECRET:-quire-secret}
+    volumes: [seaweedfs:/data]
     healthcheck:
-      test: [CMD, mc, ready, local]
+      # The S3 port answers, and the filer has the bucket.
+      test: [CMD-SHELL, "wget -q -O /dev/null http://127.0.0.1:9000/healthz && wget -q -O /dev/null http://127.0.0.1:8888/buckets/quire/"]
       interval: 2s
       timeout: 5s
       retries: 30
-
-  bucket:
-    image: minio/mc:RELEASE.2025-08-13T08-35-41Z
-    depends_on:
-      s3:
-        condition: service_healthy
-    environment:
-      KEY: ${QUIRE_S3_KEY:-quire}
-      SECRET: ${QUIRE_S3_SECRET:-quire-secret}
-    entrypoint: [sh, -ec]
-    command:
-      - mc alias set s3 http://s3:9000 "$$KEY" "$$SECRET" && mc mb --ignore-existing s3/quire
 
 volumes:
   certs:
@@ -152,4 +140,4 @@ volumes:
   storage-3:
   compute-1:
   compute-2:
-  s3:
+  seaweedfs:

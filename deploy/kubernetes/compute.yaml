@@ -9,6 +9,11 @@ metadata:
 spec:
   # inside the cluster only: before it is reached from outside, give it a certificate too (docs/operating/passwords.md)
   type: ClusterIP
+  # A cancel request is a connection of its own, and must reach the node that has the session. The timeout is the longest allowed.
+  sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP:
+      timeoutSeconds: 86400
   selector: *labels
   ports:
     - name: postgres

@@ -6,7 +6,7 @@
 #   kubectl create secret generic quire-object-store --from-env-file=object-store.env
 #   kubectl create secret generic quire-password --from-literal=password="$(openssl rand -base64 24)"
 #
-# Certificates by which the nodes know each other; keep quire-certs/ca.key to make more:
+# Certificates by which the nodes know each other; keep the directory quire-certs, to renew them within a year:
 #
 #   quire admin certs
 #   kubectl create secret generic quire-storage-certs $(printf -- '--from-file=quire-certs/%s ' ca.crt storage-{1,2,3}.{crt,key})

@@ -164,6 +164,15 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s requests to the object store fail"
+      - alert: QuireObjectDeletesFail
+        # deletes fail and none succeeds; they may be too few to show in the ratio above
+        expr: |
+          increase(quire_objects_requests_total{operation="delete", outcome="error"}[1h]) > 0
+            unless on (instance) increase(quire_objects_requests_total{operation="delete", outcome="ok"}[1h]) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot delete objects, so the object store only grows: see docs/operating/s3.md"
       - alert: QuireObjectStoreSlow
         expr: |
           quire_objects_request_seconds{quantile="0.99"} > 5 and on (instance, operation) rate(quire_objects_request_seconds_count[5m]) > 0
@@ -171,6 +180,24 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "1 of 100 {{ $labels.operation }} requests of {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+
+  - name: quire-certificates
+    rules:
+      - alert: QuireNodeCertificateExpiresSoon
+        expr: quire_node_certificate_expires_seconds - time() < 30 * 86400
+        labels: { severity: ticket }
+        annotations:
+          summary: "The node certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: see docs/operating/ports.md"
+      - alert: QuireNodeCertificateExpires
+        expr: quire_node_certificate_expires_seconds - time() < 3 * 86400
+        labels: { severity: page }
+        annotations:
+          summary: "The node certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: then it cannot connect to other nodes"
+      - alert: QuirePostgresCertificateExpiresSoon
+        expr: quire_tls_certificate_expires_seconds - time() < 14 * 86400
+        labels: { severity: ticket }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }}'s Postgres port expires in {{ $value | humanizeDuration }}"
 
   - name: quire-integrity
     rules:
