@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
 
+use crate::node_certificates::{openssl, sign};
 use crate::raw::{Raw, fatal, field, message, query, startup};
 
 const PASSWORD: &str = "correct horse battery";
@@ -158,6 +159,44 @@ async fn logins_are_bound_to_certificates_of_every_kind_that_can_be() -> Result<
             ],
         )
         .with_context(|| format!("{kind:?} {binding}"))?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn client_certificates_of_version_1_are_verified() -> Result<()> {
+    let files = Files::new()?;
+    files.certificate("server", RSA, &[])?;
+    files.certificate("same_name", RSA, &[])?;
+    // `openssl ca` makes version 1 of a request without extensions before OpenSSL 3.2, and version 3 since.
+    for (name, kind, authority, dates) in [
+        ("rsa", RSA, "server", &["-days", "2"][..]),
+        ("p256", P256, "server", &["-days", "2"]),
+        ("forged", P256, "same_name", &["-days", "2"]),
+        ("expired", P256, "server", &["-startdate", "200101000000Z", "-enddate", "200102000000Z"]),
+    ] {
+        let (key, request) = (format!("{name}.key"), format!("{name}.csr"));
+        openssl(files.0.path(), &[&["req", "-new", "-nodes", "-subj", "/CN=quire", "-keyout", &key, "-out", &request], kind].concat())?;
+        sign(files.0.path(), name, authority, dates)?;
+    }
+    let quire = Quire::builder()
+        .flag("--tls-cert", files.path("server.crt"))
+        .flag("--tls-key", files.path("server.key"))
+        .flag("--tls-client-ca", files.path("server.crt"))
+        .flag("--hba-file", files.write("rules", "hostssl all all all cert")?)
+        .start()
+        .await?;
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        for (name, is_let_in) in [("rsa", true), ("p256", true), ("forged", false), ("expired", false)] {
+            let file = files.path(name);
+            let told = psql(
+                &quire,
+                "quire",
+                "",
+                &format!("sslmode=require ssl_max_protocol_version={version} sslcert={file}.crt sslkey={file}.key"),
+            )?;
+            ensure!((told == "TLS") == is_let_in, "{name} with {version}: {told}");
+        }
     }
     Ok(())
 }
