@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use quire_tests::pg::Session;
 use quire_tests::{Quire, paths, program};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -151,6 +152,7 @@ async fn what_programs_rely_on_is_still_there() -> Result<()> {
             surface.add("setting", row.get(0).map(str::to_string));
         }
     }
+    surface.add("function", client.query("SELECT proname::text FROM pg_proc", &[]).await?.iter().map(|row| row.get(0)));
     for route in of("route") {
         let (status, _) = get(&quire, &route).await?;
         surface.add("route", (status == 200).then_some(route));
@@ -172,5 +174,25 @@ async fn what_programs_rely_on_is_still_there() -> Result<()> {
     let gone: Vec<String> =
         kept.iter().filter(|(kind, name)| !surface.has(kind, name)).map(|(kind, name)| format!("{kind} {name}")).collect();
     ensure!(gone.is_empty(), "programs rely on what is gone:\n{}", gone.join("\n"));
+    quire.stop().await
+}
+
+/// `pg_proc` also has the names of functions that cannot be called. `calls.sql` has a call of each function that a version could plan.
+#[tokio::test]
+async fn released_functions_can_still_be_called() -> Result<()> {
+    let mut calls = BTreeSet::new();
+    for file in released()?.iter().map(|version| version.join("calls.sql")).filter(|file| file.exists()) {
+        calls.extend(std::fs::read_to_string(file)?.lines().map(str::to_string));
+    }
+    ensure!(!calls.is_empty(), "no released version has a calls.sql");
+    let mut quire = Quire::dev().await?;
+    let mut session = Session::open(quire.address()).await?;
+    let mut refused = vec![];
+    for call in calls {
+        if let Err(error) = session.describe(&call).await {
+            refused.push(format!("{call} {error}"));
+        }
+    }
+    ensure!(refused.is_empty(), "programs call what is gone:\n{}", refused.join("\n"));
     quire.stop().await
 }
