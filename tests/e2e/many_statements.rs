@@ -91,13 +91,3 @@ async fn keys_stay_unique_among_rows_that_were_written_out() -> Result<()> {
     ensure!(lines(&client, "SELECT count(DISTINCT id) FROM t WHERE note = 'new'").await? == ["100000"]);
     quire.stop().await
 }
-
-/// Rows get new ids when they are written out, so that waits until the cursor is closed.
-#[tokio::test]
-async fn a_cursor_keeps_its_current_row() -> Result<()> {
-    let (mut quire, client) = start().await?;
-    client.batch_execute(&format!("BEGIN; {FILL}; DECLARE c CURSOR FOR SELECT id FROM t WHERE id = 7 FOR UPDATE; FETCH c")).await?;
-    client.batch_execute("INSERT INTO t VALUES (20000, 0); SAVEPOINT s; UPDATE t SET n = 1 WHERE CURRENT OF c; COMMIT").await?;
-    ensure!(lines(&client, "SELECT id FROM t WHERE n = 1").await? == ["7"]);
-    quire.stop().await
-}

@@ -112,12 +112,10 @@ impl Session {
         }
     }
 
-    /// Makes segments of the rows of many small statements, unless something holds ids of those rows: the statement that has called
-    /// this session's function, or a cursor for WHERE CURRENT OF.
+    /// Makes segments of the rows of many small statements. A function's session does not: the statement that has called the function
+    /// may hold ids of those rows.
     pub(super) async fn write_out(&self, before: Before, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let has_locking_cursor = || self.statement.cursors.lock().values().any(|cursor| cursor.locks_rows);
-        let holds_ids = || !matches!(before, Before::Commit) && (self.statement.depth > 0 || has_locking_cursor());
-        if transaction.has_rows_to_write_out(before) && !holds_ids() {
+        if self.statement.depth == 0 && transaction.has_rows_to_write_out(before) {
             Box::pin(transaction.write_out(before, &self.statement.engine.client)).await?;
         }
         Ok(())
