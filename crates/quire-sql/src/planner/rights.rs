@@ -90,10 +90,15 @@ impl ScopeCell {
 }
 
 impl StatementContext {
-    /// Whether nothing is to be checked: the role is the first one, and not just within a function that another role calls at an earlier
-    /// point.
+    /// Whether nothing is to be checked, as for the first role. Within its SECURITY DEFINER function the caller may have chosen an earlier
+    /// point, or put a view of its own in a table's place: those are checked.
     fn is_unchecked(&self, role: RoleId, transaction: &Transaction) -> Result<bool, SqlError> {
-        Ok(role == FIRST_ROLE.0 && (transaction.as_of.is_none() || self.cell.restricted_point()?.is_none()))
+        if role != FIRST_ROLE.0 || self.cell.acting.lock().is_none() {
+            return Ok(role == FIRST_ROLE.0);
+        }
+        let catalog = transaction.catalog();
+        let owns_all_views = catalog.views.keys().all(|id| catalog.owner_of(RightsTarget::Relation(*id)) == role);
+        Ok(owns_all_views && self.cell.restricted_point()?.is_none())
     }
 
     /// 42501 unless the session's role may run a statement whose names are resolved.
