@@ -17,13 +17,12 @@ use quire_walk::Visit;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::base::errors::syntax_error;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::sequences_of;
+use crate::names::view_references::written;
 use crate::syntax::ast::{constraint, is_default};
 use crate::syntax::copy::Copied;
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::parse;
 use crate::syntax::pg_statement::PgStatement;
 use crate::syntax::type_names::sql_type;
 
@@ -178,7 +177,9 @@ pub(crate) fn of_query(query: &Query, resolver: &Resolver<'_>) -> Vec<Want> {
 
 /// What a view's text reads, as it is called now.
 pub(crate) fn of_view(view: &ViewDef, catalog: &Catalog) -> Result<Vec<Want>, SqlError> {
-    Ok(of_stored(&parse::stored(&view.sql).map_err(|error| syntax_error(&error))?, &view.reads, catalog))
+    // The `SELECT *` around the user's query would count as a mention of every column.
+    let query = written(view).ok_or_else(|| SqlError::internal(format!("the query of view \"{}\" cannot be read", view.name)))?;
+    Ok(of_stored(&query, &view.reads, catalog))
 }
 
 /// What the stored text of a view or a policy reads: one want each time it names a relation.
