@@ -2,15 +2,16 @@
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, Array, ArrayElemTypeDef, CaseWhen, CastKind, CeilFloorKind, CharLengthUnits, CharacterLength, DataType, DateTimeField,
-    ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments,
-    Interval, OrderByExpr, OrderByOptions, Subscript, TypedString, WindowFrame, WindowSpec, WindowType,
+    DuplicateTreatment, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
+    FunctionArguments, Interval, NullTreatment, OrderByExpr, OrderByOptions, Subscript, TypedString, Value, WindowFrame, WindowSpec,
+    WindowType,
 };
 
 use crate::SqlError;
 use crate::syntax::clauses::{refuse, syntax_error};
 
-/// The window functions for which DataFusion carries out IGNORE NULLS.
-const SKIP_NULLS: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_value"];
+/// The window functions that take their value from one row. DataFusion carries out IGNORE NULLS for them and for `array_agg`.
+const PICK_ROW: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_value"];
 
 /// Checks one node. The walk reaches its operands. DataFusion refuses the operators and the kinds of constants that it does not know.
 pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
@@ -61,11 +62,13 @@ pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
         }
         Expr::CompoundFieldAccess { root: _, access_chain } => access_chain.iter().try_for_each(access),
         Expr::Function(function) => call(function),
-        Expr::Cast { kind, expr: _, data_type: ty, array, format } => {
-            match kind {
-                CastKind::Cast | CastKind::DoubleColon => {}
-                CastKind::TryCast | CastKind::SafeCast => return Err(syntax_error("AS")),
-            }
+        Expr::Cast {
+            kind: CastKind::Cast | CastKind::DoubleColon | CastKind::TryCast | CastKind::SafeCast,
+            expr: _,
+            data_type: ty,
+            array,
+            format,
+        } => {
             refuse(&[(format.is_some(), "FORMAT")])?;
             if *array { Err(SqlError::unsupported(format!("{ty} ARRAY")).with_hint(format!("Write {ty}[]."))) } else { data_type(ty) }
         }
@@ -93,9 +96,11 @@ fn access(step: &AccessExpr) -> Result<(), SqlError> {
 
 fn interval(interval: &Interval) -> Result<(), SqlError> {
     use DateTimeField::{Day, Hour, Minute, Month, Second, Year};
-    let Interval { value: _, leading_field, leading_precision, last_field, fractional_seconds_precision } = interval;
-    if let Some(field) = leading_field.iter().chain(last_field).find(|field| !matches!(field, Year | Month | Day | Hour | Minute | Second))
-    {
+    let Interval { value, leading_field, leading_precision, last_field, fractional_seconds_precision } = interval;
+    // After a number DataFusion reads every unit. After a string only the standard's six fields are read.
+    let is_string = matches!(value.as_ref(), Expr::Value(constant) if !matches!(constant.value, Value::Number(_, _)));
+    let mut fields = leading_field.iter().chain(last_field);
+    if is_string && let Some(field) = fields.find(|field| !matches!(field, Year | Month | Day | Hour | Minute | Second)) {
         return Err(syntax_error(field).with_hint("Write the unit inside the quotes, as in INTERVAL '2 weeks'."));
     }
     // Only seconds have a precision, and only one.
@@ -105,15 +110,20 @@ fn interval(interval: &Interval) -> Result<(), SqlError> {
 fn call(function: &Function) -> Result<(), SqlError> {
     let Function { name, uses_odbc_syntax: _, parameters, args, filter: _, null_treatment, over, within_group } = function;
     refuse(&[(!matches!(parameters, FunctionArguments::None), "(")])?;
-    if let Some(treatment) = null_treatment {
-        let name = name.0.last().and_then(|part| part.as_ident());
-        if over.is_none() || !name.is_some_and(|name| SKIP_NULLS.iter().any(|known| name.value.eq_ignore_ascii_case(known))) {
-            return Err(syntax_error(treatment));
-        }
+    let is_one_of = |names: &[&str]| {
+        name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| names.iter().any(|known| name.value.eq_ignore_ascii_case(known)))
+    };
+    let picks_row = over.is_some() && is_one_of(&PICK_ROW);
+    match null_treatment {
+        None | Some(NullTreatment::RespectNulls) => {}
+        Some(NullTreatment::IgnoreNulls) => refuse(&[(!picks_row && !is_one_of(&["array_agg"]), "IGNORE")])?,
     }
     match args {
         FunctionArguments::None | FunctionArguments::Subquery(_) => {}
-        FunctionArguments::List(FunctionArgumentList { duplicate_treatment: _, args, clauses }) => {
+        FunctionArguments::List(FunctionArgumentList { duplicate_treatment, args, clauses }) => {
+            if picks_row && *duplicate_treatment == Some(DuplicateTreatment::Distinct) {
+                return Err(SqlError::new("0A000", "DISTINCT is not implemented for window functions"));
+            }
             args.iter().try_for_each(argument)?;
             clauses.iter().try_for_each(argument_clause)?;
         }

@@ -20,9 +20,11 @@ pub(super) fn query(query: &Query) -> Result<(), SqlError> {
         (format_clause.is_some(), "FORMAT"),
         (!pipe_operators.is_empty(), "|>"),
     ])?;
-    if let Some(With { with_token: _, recursive: _, cte_tables }) = with {
-        for Cte { alias, query: _, from, materialized: _, closing_paren_token: _ } in cte_tables {
-            refuse(&[(from.is_some(), "FROM")])?;
+    if let Some(With { with_token: _, recursive, cte_tables }) = with {
+        for Cte { alias, query, from, materialized: _, closing_paren_token: _ } in cte_tables {
+            // A recursion pairs its columns by position.
+            let is_by_name = matches!(query.body.as_ref(), SetExpr::SetOperation { left: _, op: _, set_quantifier, right: _ } if by_name(set_quantifier));
+            refuse(&[(from.is_some(), "FROM"), (*recursive && is_by_name, "BY")])?;
             alias_without_types(alias)?;
         }
     }
@@ -56,13 +58,9 @@ fn set_operations(mut body: &SetExpr) -> Result<(), SqlError> {
     loop {
         match body {
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                let is_by_name = match set_quantifier {
-                    SetQuantifier::None | SetQuantifier::All | SetQuantifier::Distinct => false,
-                    SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName => true,
-                };
                 match op {
                     SetOperator::Union => {}
-                    SetOperator::Except | SetOperator::Intersect => refuse(&[(is_by_name, "BY")])?,
+                    SetOperator::Except | SetOperator::Intersect => refuse(&[(by_name(set_quantifier), "BY")])?,
                     SetOperator::Minus => return Err(syntax_error(op)),
                 }
                 set_operations(right)?;
@@ -78,6 +76,13 @@ fn set_operations(mut body: &SetExpr) -> Result<(), SqlError> {
             // `tokens_table` has respelled it wherever a query may stand.
             SetExpr::Table(_) => return Err(SqlError::unsupported("TABLE in this place")),
         }
+    }
+}
+
+fn by_name(quantifier: &SetQuantifier) -> bool {
+    match quantifier {
+        SetQuantifier::None | SetQuantifier::All | SetQuantifier::Distinct => false,
+        SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName => true,
     }
 }
 

@@ -5,19 +5,21 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::clauses::syntax_error;
-use crate::syntax::words::{is, is_word, keyword};
+use crate::syntax::words::{is_word, keyword};
 
 /// Checks one statement as the user wrote it, before it is respelled.
 pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let first = keyword(tokens.first());
+    let second_word = |words: &[Keyword]| tokens.get(1).filter(|token| words.contains(&keyword(Some(token))));
     let refused = if first == Keyword::CREATE {
         create_modifier(tokens).or_else(|| tokens.last().filter(|_| ends_in_clone(tokens)))
     } else if first == Keyword::SHOW {
         let is_name = |token: &&TokenWithSpan| matches!(token.token, Token::Word(_) | Token::Period);
-        global(tokens).or_else(|| tokens.iter().find(|token| !is_name(token)))
+        second_word(&[Keyword::GLOBAL, Keyword::TERSE, Keyword::EXTERNAL]).or_else(|| tokens.iter().find(|token| !is_name(token)))
     } else if matches!(first, Keyword::SET | Keyword::BEGIN | Keyword::START) {
         // The level SNAPSHOT is the mark for DEFERRABLE.
-        global(tokens).or_else(|| second_of(tokens, |first, second| first == Keyword::LEVEL && second == Keyword::SNAPSHOT))
+        second_word(&[Keyword::GLOBAL])
+            .or_else(|| second_of(tokens, |first, second| first == Keyword::LEVEL && second == Keyword::SNAPSHOT))
     } else {
         None
     };
@@ -44,13 +46,6 @@ fn ends_in_clone(tokens: &[TokenWithSpan]) -> bool {
     keyword(tokens.last()) == Keyword::CLONE
         && tokens.iter().any(|token| keyword(Some(token)) == Keyword::TABLE)
         && !tokens.iter().any(|token| matches!(keyword(Some(token)), Keyword::AS | Keyword::TABLESPACE) || token.token == Token::LParen)
-}
-
-/// `SET GLOBAL …` and `SHOW GLOBAL …`. The name of a setting may begin with the word.
-fn global(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
-    let is_setting =
-        tokens.len() == 2 || is(tokens.get(2), &Token::Period) || is(tokens.get(2), &Token::Eq) || is_word(tokens.get(2), "TO");
-    tokens.get(1).filter(|token| matches!(keyword(Some(token)), Keyword::GLOBAL | Keyword::TERSE | Keyword::EXTERNAL) && !is_setting)
 }
 
 /// The second of two neighbouring keywords that meet a condition.
