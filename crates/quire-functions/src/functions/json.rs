@@ -13,7 +13,7 @@ use super::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use super::rows::NAMED;
 use super::text::outputs;
 use crate::json::{canonical, items, kind, members, plain, quoted};
-use crate::values::{DateForm, Home, Style, trimmed};
+use crate::values::{Home, Style, trimmed};
 use crate::{SqlError, values};
 
 use Kind::{Any, Array, Json, Jsonb, Text};
@@ -159,15 +159,21 @@ pub(super) fn list_of_texts(array: &ArrayRef) -> Result<Vec<Option<Vec<Option<St
 /// With each item of the outermost dimension on a line of its own, where that is asked for.
 fn array_in_lines(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.arrays[0].data_type() else { return whole(call) };
-    let arrays = lists_as_json(&call.arrays[0], &item_field(&call.fields[0], item), &in_json(call.home), |row| {
-        if call.truth(1).value(row) { ",\n " } else { "," }
-    })?;
+    let arrays =
+        lists_as_json(
+            &call.arrays[0],
+            &item_field(&call.fields[0], item),
+            call.home,
+            |row| {
+                if call.truth(1).value(row) { ",\n " } else { "," }
+            },
+        )?;
     made(call, arrays.into_iter().enumerate().map(|(row, array)| Ok(array.filter(|_| call.truth(1).is_valid(row)))))
 }
 
 /// Likewise of a row's parts.
 fn row_in_lines(call: &Call) -> Result<ArrayRef> {
-    let in_lines = row_as_json(&call.arrays[0], &call.fields[0], &in_json(call.home), ",\n ")?.unwrap_or_default();
+    let in_lines = row_as_json(&call.arrays[0], &call.fields[0], call.home, ",\n ")?.unwrap_or_default();
     let rows = column(call, 0)?.into_iter().enumerate();
     made(
         call,
@@ -178,14 +184,9 @@ fn row_in_lines(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// The session's time, with dates in the one form that they have in json, whatever the session's is.
-fn in_json<'a>(home: &Home<'a>) -> Home<'a> {
-    home.clone().styled(Style { dates: DateForm::Iso, ..home.style() })
-}
-
 /// A column's values as json; SQL's NULL stays NULL.
 fn column(call: &Call, i: usize) -> Result<Vec<Option<String>>> {
-    as_json(&call.arrays[i], &call.fields[i], &in_json(call.home))
+    as_json(&call.arrays[i], &call.fields[i], call.home)
 }
 
 /// What the items are is noted of the array.
@@ -267,7 +268,7 @@ fn as_json(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Vec<Optio
         SqlType::Char(_) => padded(array, ty)?,
         SqlType::Bool => values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
         // JSON has ISO 8601 in every DateStyle.
-        SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &home.clone().styled(values::Style::default()))?,
+        SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &home.clone().styled(Style::default()))?,
         _ => outputs(array, field, home)?,
     };
     let one = |text: &str| match ty {

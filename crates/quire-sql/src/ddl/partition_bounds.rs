@@ -12,6 +12,7 @@ use quire_types::{
 
 use crate::ddl::altered_definition::mentions;
 use crate::ddl::table_builder::TableBuilder;
+use crate::pg_catalog::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::fold;
 use crate::table::partitions::{Partitions, can_be_part, part_type};
@@ -130,10 +131,9 @@ impl StatementContext {
         let bound = self.said_bound(table, &partitions, said)?;
         let named = |id: TableId| catalog.tables.get(&id).map(|table| table.name.clone()).unwrap_or_default();
         if partitions.is_empty(&bound)?
-            && let ForValues::From { from, to } = said
+            && let PartitionBound::Range { from, to } = &bound
         {
-            let list = |ends: &[PartitionBoundValue]| ends.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let (from, to) = (list(from), list(to));
+            let [from, to] = [from, to].map(|ends| range_ends(table, ends, &self.statement_home()));
             return Err(SqlError::new("42P17", format!("empty range bound specified for partition \"{partition}\""))
                 .with_detail(format!("Specified lower bound ({from}) is greater than or equal to upper bound ({to}).")));
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Truncate};
 use quire_types::{
-    Catalog, CatalogChange, ColumnDef, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
-    TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
+    Catalog, CatalogChange, ColumnDef, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, SqlType, TableDef, TableId,
+    TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
 };
 use quire_walk::visit_expressions;
 
@@ -14,6 +14,7 @@ use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::ddl::altered_definition::renamed;
 use crate::dml::response::Response;
+use crate::names::now_literals::settle_zones;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions;
@@ -90,10 +91,12 @@ impl StatementContext {
     }
 
     /// WHEN, with users' types and functions as what they are now.
-    fn lasting_condition(&self, sql: &str) -> Result<String, SqlError> {
+    fn lasting_condition(&self, sql: &str, table: Option<&TableDef>) -> Result<String, SqlError> {
         let written = parse_sql_expression(sql)?;
         let mut resolved = written.clone();
         self.resolve_expression(&mut resolved)?;
+        let is_zoned = |name: &str| table.iter().flat_map(|table| &table.columns).any(|c| c.name == name && c.ty == SqlType::Timestamptz);
+        settle_zones(&mut resolved, &is_zoned, &self.statement_home())?;
         Ok(if resolved == written { sql.to_string() } else { resolved.to_string() })
     }
 
@@ -114,7 +117,7 @@ impl StatementContext {
             found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" of relation \"{table_name}\" does not exist")))
         };
         let columns = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
-        let condition = create.condition.as_ref().map(|sql| self.lasting_condition(sql)).transpose()?;
+        let condition = create.condition.as_ref().map(|sql| self.lasting_condition(sql, def.map(AsRef::as_ref))).transpose()?;
         if let (Some(condition), Some(def)) = (&condition, def) {
             check_condition(create, condition)?;
             self.check_trigger_condition(condition, def, create.events)?;

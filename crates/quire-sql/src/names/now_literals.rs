@@ -10,11 +10,9 @@ mod zoned_columns;
 
 use std::ops::ControlFlow;
 
-use arrow::array::AsArray;
-use arrow::datatypes::TimestampMicrosecondType;
 use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, AssignmentTarget, BinaryOperator, ColumnDef, ColumnOption, Expr, ObjectName, ObjectNamePart,
-    SetExpr, Statement, TableFactor, Value,
+    AlterColumnOperation, AlterTableOperation, AssignmentTarget, BinaryOperator, CastKind, ColumnDef, ColumnOption, DataType, Expr,
+    ObjectName, ObjectNamePart, SetExpr, Statement, TableFactor, TimezoneInfo, Value,
 };
 use quire_types::SqlType;
 use quire_walk::{VisitMut, visit_expressions_mut};
@@ -23,9 +21,10 @@ use crate::SqlError;
 use crate::names::columns::{inserted_relation, named_columns};
 use crate::names::now_literals::zoned_columns::ZonedColumns;
 use crate::names::resolver::Resolver;
+use crate::syntax::expressions::taken;
 use crate::syntax::identifiers::fold;
 use crate::syntax::type_names::sql_type;
-use crate::values::{self, Home, is_relative, write_timestamp_in};
+use crate::values::{self, Home, is_relative};
 
 /// Replaces what says `now` or the like by what it is at `home`, as the resolver knows tables.
 pub(crate) fn settle(statement: &mut Statement, home: &Home<'_>, resolver: &Resolver<'_>) -> Result<(), SqlError> {
@@ -102,26 +101,40 @@ pub(crate) fn settle_casts(tree: &mut impl VisitMut, home: &Home<'_>) -> Result<
 /// Gives an offset to the literals of a definition that are cast to a type with a time zone, or compared with a `timestamptz` column.
 pub(crate) fn settle_zones(tree: &mut impl VisitMut, is_zoned: &dyn Fn(&str) -> bool, home: &Home<'_>) -> Result<(), SqlError> {
     let settle = |expr: &mut Expr| {
-        let (ty, texts) = zoned_literals(expr, is_zoned);
-        texts.into_iter().try_for_each(|text| settled(text, ty, home).map(|settled| *text = settled))
+        // With its type written out, the catalogs can show the literal in the reader's zone.
+        for operand in compared_with_zoned(expr, is_zoned) {
+            if literal(operand).is_some() {
+                let data_type = DataType::Timestamp(None, TimezoneInfo::WithTimeZone);
+                *operand =
+                    Expr::Cast { kind: CastKind::DoubleColon, expr: Box::new(taken(operand)), data_type, array: false, format: None };
+                settle_zone(operand, home)?;
+            }
+        }
+        settle_zone(expr, home)
     };
     let walked = visit_expressions_mut(tree, |expr| settle(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue));
     walked.break_value().map_or(Ok(()), Err)
 }
 
-/// The operands of an expression that are such literals, and their type.
-fn zoned_literals<'e>(expr: &'e mut Expr, is_zoned: &dyn Fn(&str) -> bool) -> (SqlType, Vec<&'e mut String>) {
+/// Gives an offset to a literal that is cast to a type with a time zone.
+fn settle_zone(expr: &mut Expr, home: &Home<'_>) -> Result<(), SqlError> {
+    let (data_type, text) = match expr {
+        Expr::Cast { expr, data_type, .. } => (&*data_type, literal(expr)),
+        Expr::TypedString(typed) => {
+            (&typed.data_type, if let Value::SingleQuotedString(text) = &mut typed.value.value { Some(text) } else { None })
+        }
+        _ => return Ok(()),
+    };
+    if let Some((text, ty)) = text.zip(sql_type(data_type).ok().filter(|ty| has_zone(*ty))) {
+        *text = settled(text, ty, home)?;
+    }
+    Ok(())
+}
+
+/// The operands of a comparison in which a `timestamptz` column takes part.
+fn compared_with_zoned<'e>(expr: &'e mut Expr, is_zoned: &dyn Fn(&str) -> bool) -> Vec<&'e mut Expr> {
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
     let operands: Vec<&mut Expr> = match expr {
-        Expr::Cast { expr, data_type, .. } => {
-            let ty = sql_type(data_type).unwrap_or(SqlType::Text);
-            return (ty, literal(expr).filter(|_| has_zone(ty)).into_iter().collect());
-        }
-        Expr::TypedString(typed) => {
-            let ty = sql_type(&typed.data_type).unwrap_or(SqlType::Text);
-            let text = if let Value::SingleQuotedString(text) = &mut typed.value.value { Some(text) } else { None };
-            return (ty, text.filter(|_| has_zone(ty)).into_iter().collect());
-        }
         Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right } => vec![left, right],
         Expr::Between { expr, low, high, .. } => vec![expr, low, high],
         Expr::InList { expr, list, .. } => std::iter::once(expr.as_mut()).chain(list).collect(),
@@ -132,8 +145,7 @@ fn zoned_literals<'e>(expr: &'e mut Expr, is_zoned: &dyn Fn(&str) -> bool) -> (S
         Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|name| is_zoned(&fold(name))),
         _ => false,
     };
-    let is_compared = operands.iter().any(is_column);
-    (SqlType::Timestamptz, operands.into_iter().filter(|_| is_compared).filter_map(literal).collect())
+    if operands.iter().any(is_column) { operands } else { vec![] }
 }
 
 fn has_zone(ty: SqlType) -> bool {
@@ -200,7 +212,7 @@ fn settle_default(column: &mut ColumnDef, home: &Home<'_>) -> Result<(), SqlErro
 /// A literal that stays: its moment is not to depend on the time zone of who uses it.
 fn settle_kept(expr: &mut Expr, ty: SqlType, home: &Home<'_>) -> Result<(), SqlError> {
     match literal(expr) {
-        Some(text) if ty == SqlType::Timestamptz => {
+        Some(text) if has_zone(ty) => {
             *text = settled(text, ty, home)?;
             Ok(())
         }
@@ -227,9 +239,6 @@ fn is_temporal(ty: SqlType) -> bool {
 fn settled(text: &str, ty: SqlType, home: &Home<'_>) -> Result<String, SqlError> {
     let value = values::parse_text(ty, text, home)?;
     let mut out = vec![];
-    match ty {
-        SqlType::Timestamptz => write_timestamp_in(value.as_primitive::<TimestampMicrosecondType>().value(0), home.zone(), &mut out),
-        _ => values::write_text(&value, 0, ty, &mut out),
-    }
+    values::write_text(&value, 0, ty, &mut out);
     Ok(String::from_utf8_lossy(&out).into_owned())
 }

@@ -4,7 +4,7 @@
 //! than is known: see [`types`].
 
 mod arrays;
-pub(super) mod moments;
+pub(crate) mod moments;
 mod types;
 
 use datafusion::sql::sqlparser::ast::{

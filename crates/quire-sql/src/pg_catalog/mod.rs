@@ -23,7 +23,7 @@ mod information;
 mod information_usage;
 mod locks;
 mod object_names;
-mod partitions;
+pub(crate) mod partitions;
 mod policies;
 mod procs;
 mod ranges;

@@ -98,23 +98,29 @@ fn constant(ty: SqlType, datum: &Datum, home: &Home<'_>) -> String {
     if is_plain { shown } else { format!("'{}'", shown.replace('\'', "''")) }
 }
 
+fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
+    table.inheritance.key.iter().flat_map(|key| &key.parts).map(|part| part_type(table, &part.part))
+}
+
+/// The lower or upper bound of a range partition of `parent`, without its parentheses.
+pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], home: &Home<'_>) -> String {
+    let shown = ends.iter().zip(key_types(parent)).map(|(end, ty)| match end {
+        RangeEnd::Min => "MINVALUE".to_string(),
+        RangeEnd::Max => "MAXVALUE".to_string(),
+        RangeEnd::Value(datum) => constant(ty, datum, home),
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
 /// `relpartbound`, as `pg_get_expr` shows it.
 pub(super) fn bound_definition(catalog: &Catalog, table: &TableDef, home: &Home<'_>) -> Option<String> {
     let bound = table.inheritance.bound.as_ref()?;
     let parent = catalog.parents(table).next()?;
-    let types: Vec<SqlType> = parent.inheritance.key.iter().flat_map(|key| &key.parts).map(|part| part_type(parent, &part.part)).collect();
-    let ends = |ends: &[RangeEnd]| {
-        let shown = ends.iter().zip(&types).map(|(end, ty)| match end {
-            RangeEnd::Min => "MINVALUE".to_string(),
-            RangeEnd::Max => "MAXVALUE".to_string(),
-            RangeEnd::Value(datum) => constant(*ty, datum, home),
-        });
-        shown.collect::<Vec<_>>().join(", ")
-    };
+    let ends = |ends: &[RangeEnd]| range_ends(parent, ends, home);
     Some(match bound {
         PartitionBound::Default => "DEFAULT".to_string(),
         PartitionBound::In(values) => {
-            let ty = types.first().copied().unwrap_or(SqlType::Text);
+            let ty = key_types(parent).next().unwrap_or(SqlType::Text);
             let values = values.iter().map(|value| value.as_ref().map_or("NULL".to_string(), |datum| constant(ty, datum, home)));
             format!("FOR VALUES IN ({})", values.collect::<Vec<_>>().join(", "))
         }

@@ -8,6 +8,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
 use crate::dml::response::Response;
+use crate::pg_catalog::deparse::moments::with_moments_shown;
 use crate::planner::query;
 use crate::session::connection::Session;
 use crate::session::explain_format::{Asked, Figure, Part};
@@ -81,7 +82,8 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     asked.verbose |= verbose;
     asked.operators = session.statement.settings.lock().get("quire.explain_operators")? == "on";
     let parts = Box::pin(session.explained(*statement, &asked, transaction)).await?;
-    let lines = asked.written(parts);
+    let home = session.statement.statement_home();
+    let lines: Vec<String> = asked.written(parts).iter().map(|line| with_moments_shown(line, &home)).collect();
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
 }
 

@@ -172,7 +172,10 @@ impl Lexer<'_> {
                 self.skip_blanks();
                 if self.rest.starts_with(|c: char| c.is_ascii_digit()) { self.bound("}")? } else { plain('{') }
             }
-            '\\' if dialect == Dialect::Advanced => self.escape()?,
+            '\\' if dialect == Dialect::Advanced => match self.escape()? {
+                Token::BackReference(number) => self.back_reference(number)?,
+                other => other,
+            },
             '\\' => plain(self.next_char().ok_or_else(bad_escape)?),
             other => plain(other),
         }))
@@ -320,7 +323,7 @@ impl Lexer<'_> {
         if !digits.starts_with('0') {
             let number = self.number(10, 1, 255).ok_or_else(bad_escape)? as usize;
             if number < 10 || number <= self.groups {
-                return self.back_reference(number);
+                return Ok(Token::BackReference(number));
             }
             self.rest = digits;
         }

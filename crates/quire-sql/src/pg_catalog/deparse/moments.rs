@@ -34,23 +34,26 @@ pub(in crate::pg_catalog) fn session_home(cell: &ScopeCell) -> Home<'static> {
 }
 
 /// A definition with each constant of a date or time type as the session would print its value.
-pub(in crate::pg_catalog) fn with_moments_shown(definition: &str, home: &Home<'_>) -> String {
-    // The first alternative is such a constant. The others skip strings, quoted names and the bodies of functions.
+pub(crate) fn with_moments_shown(definition: &str, home: &Home<'_>) -> String {
+    // The first two alternatives are such constants. The others skip strings, quoted names and the bodies of functions.
     const CONSTANTS: &str = r#"(?isx)
-        '([^']*)' (:: (date | timestamptz | timestamp (?:\(\d\))? (?:\ with(?:out)?\ time\ zone)? | (?:tstz|ts|date) (?:multi)? range) \b (\[\])?)
+        '(?<text>[^']*)' :: (?<type> date | timestamptz | timestamp (?:\(\d\))? (?:\ with(?:out)?\ time\ zone)? | (?:tstz|ts|date) (?:multi)? range) \b (?<array>\[\])?
+        | \b (?:timestamptz | timestamp\ with\ time\ zone) \ '(?<prefixed>[^']*)'
         | '[^']*' | "[^"]*" | \$function\$.*\$function\$ | \$procedure\$.*\$procedure\$"#;
     static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANTS).expect("the pattern is a constant"));
     let shown = |found: &Captures<'_>| {
-        let (text, name) = (found.get(1)?.as_str(), found[3].to_lowercase());
+        let text = found.name("text").or(found.name("prefixed"))?.as_str();
+        let name = found.name("type").map_or("timestamptz".to_string(), |name| name.as_str().to_lowercase());
         let element = match name.strip_prefix("timestamp") {
             Some(rest) if rest == "tz" || rest.ends_with("with time zone") => SqlType::Timestamptz,
             Some(_) => SqlType::Timestamp,
             None => SqlType::parse_name(&name)?,
         };
-        let ty = if found.get(4).is_some() { element.array() } else { element };
+        let (ty, brackets) = if found.name("array").is_some() { (element.array(), "[]") } else { (element, "") };
+        let name = if name == "timestamptz" { element.name() } else { name };
         // A constant that is no value of its type fails where the definition is used, and is shown as it was written.
         let value = values::parse_text(ty, text, home).ok().filter(|_| !values::is_relative(text))?;
-        Some(format!("'{}'{}", values::shown_text(&value, 0, ty, home), &found[2]))
+        Some(format!("'{}'::{name}{brackets}", values::shown_text(&value, 0, ty, home)))
     };
     PATTERN.replace_all(definition, |found: &Captures<'_>| shown(found).unwrap_or_else(|| found[0].to_string())).into_owned()
 }

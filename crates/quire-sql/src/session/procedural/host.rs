@@ -32,7 +32,7 @@ use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
 use crate::transaction::cursor_rows::Wanted;
 use crate::transaction::open_sessions;
-use crate::values::{Arrays, Home, Shape, named, write_styled};
+use crate::values::{Arrays, Home, Shape, named, shown_text, write_styled};
 
 /// Expressions of our own that a session keeps: casts, for the most part.
 const OWN_MAX: usize = 1000;
@@ -403,12 +403,10 @@ pub(crate) fn shown(value: &Value, home: &Home<'_>) -> Result<Option<String>, Sq
         Datum::Int(number) => return Ok(Some(number.to_string())),
         Datum::Row(row) => row,
         _ => {
+            let array = to_array(value)?;
+            let SqlType::Reg(_) = value.ty.element().unwrap_or(value.ty) else { return Ok(Some(shown_text(&array, 0, value.ty, home))) };
             let mut text = vec![];
-            let mut array = to_array(value)?;
-            if let SqlType::Reg(_) = value.ty.element().unwrap_or(value.ty) {
-                array = named(&array, &value.ty.field("", true), home)?;
-            }
-            write_styled(&array, 0, value.ty, home.style(), &mut text);
+            write_styled(&named(&array, &value.ty.field("", true), home)?, 0, value.ty, home.style(), &mut text);
             return Ok(Some(String::from_utf8_lossy(&text).into_owned()));
         }
     };
