@@ -50,7 +50,7 @@ impl Tally {
 
     /// What the predicate says of the entries of a page's dictionary; `None` when it has to be asked row by row.
     pub(crate) fn verdicts(&self, predicate: &Predicate, column: impl Fn(usize) -> Option<ArrayRef>) -> Option<Verdicts> {
-        if predicate.columns.len() != 1 || self.is_useless(predicate) || is_volatile(&predicate.expr) {
+        if predicate.columns.len() != 1 || self.is_useless(predicate) || is_volatile(&predicate.expr) || predicate.calls_user_function {
             return None;
         }
         Verdicts::of(predicate, &column(predicate.columns[0])?)
@@ -91,7 +91,7 @@ pub(crate) fn select(
         let passed = match verdicts {
             Some(verdicts) => verdicts.rows(&column(predicate.columns[0])),
             None => {
-                let among = selected.as_ref().filter(|_| (left as f64) < rows as f64 * COMPACT_BELOW);
+                let among = selected.as_ref().filter(|_| predicate.calls_user_function || (left as f64) < rows as f64 * COMPACT_BELOW);
                 match passed(predicate, tally, rows, among, spec, counters, &column) {
                     Ok(passed) => passed,
                     Err(_) => {

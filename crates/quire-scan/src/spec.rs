@@ -8,9 +8,10 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion_common::Result;
 use datafusion_common::cast::as_boolean_array;
+use datafusion_common::tree_node::TreeNode;
 use datafusion_physical_expr::expressions::{Column, lit};
 use datafusion_physical_expr::utils::{collect_columns, reassign_expr_columns};
-use datafusion_physical_expr::{DynamicFilterTracking, PhysicalExpr};
+use datafusion_physical_expr::{DynamicFilterTracking, PhysicalExpr, ScalarFunctionExpr};
 use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use quire_types::{Datum, RowId, RowSet, SegmentMeta, TableDef, TableView};
 
@@ -76,6 +77,9 @@ pub struct ScanSpec {
     pub first: Option<FirstRows>,
 }
 
+/// What the names of users' functions begin with in a plan.
+const USER_FUNCTION: &str = "function:";
+
 /// One conjunct, evaluated on the columns it names and no others.
 #[derive(Clone, Debug)]
 pub struct Predicate {
@@ -90,6 +94,9 @@ pub struct Predicate {
     cost: u32,
     /// A join or a TopK made it, which looks at each row again: it may be left out.
     dynamic: bool,
+    /// Whether it calls a user's function, which may not end on a row that is left out: it may call itself. Such a predicate comes last, and
+    /// sees only the rows that are left.
+    pub(crate) calls_user_function: bool,
 }
 
 impl Predicate {
@@ -108,7 +115,10 @@ impl Predicate {
             false => with_patterns(expr)?,
         };
         let width = schema.fields().iter().map(|f| f.data_type().primitive_width().map_or(64, |w| w as u32)).sum::<u32>();
-        Ok(Predicate { cost: width + if dynamic { 16 } else { 0 }, expr, columns, schema, dynamic, keys: None })
+        let is_users = |call: &ScalarFunctionExpr| call.name().starts_with(USER_FUNCTION);
+        let calls_user_function = expr.exists(|node| Ok(node.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_users)))?;
+        let cost = if calls_user_function { u32::MAX } else { width + if dynamic { 16 } else { 0 } };
+        Ok(Predicate { cost, expr, columns, schema, dynamic, calls_user_function, keys: None })
     }
 
     /// The keys that the other side of the join has that made it, for a condition on one column.

@@ -66,7 +66,7 @@ impl Tabulated {
             return Ok(current.clone());
         }
         let expr = if predicate.is_optional() { at_present(predicate)? } else { predicate.expr.clone() };
-        let costly = spec.tabulated && is_of_a_number(predicate) && is_costly(&expr)?;
+        let costly = spec.tabulated && !predicate.calls_user_function && is_of_a_number(predicate) && is_costly(&expr)?;
         let table = if costly { Table::over(predicate, spec) } else { None };
         let current = Arc::new(Current { generation, expr, costly, table });
         *held = Some(current.clone());
