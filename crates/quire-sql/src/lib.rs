@@ -4,6 +4,8 @@
 //! `syntax` (its text), `names` (what it names), `planner` or, for few rows by a key, `dml::point_statements`, then `table` (reads) and
 //! `transaction` (what is committed). Each folder uses only those below it: `tests/tidy.rs` has the list.
 #![forbid(unsafe_code)]
+// The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
+#![recursion_limit = "256"]
 
 pub use quire_functions::encodings::Encoding;
 pub use quire_functions::{ErrorObject, SqlError, values};
