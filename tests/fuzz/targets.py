@@ -6,7 +6,17 @@ import struct
 from collections.abc import Callable
 
 from .mutation import mutated, words_mutated
-from .samples import COPIED, COPY_BINARY, COPY_CSV, COPY_TEXT, REGULAR_EXPRESSIONS, STATEMENTS, TIME_ZONES, VALUES, slt_statements
+from .samples import (
+    COPIED,
+    COPY_BINARY,
+    COPY_CSV,
+    COPY_TEXT,
+    REGULAR_EXPRESSIONS,
+    STATEMENTS,
+    TIME_ZONES,
+    VALUES,
+    slt_statements,
+)
 from .wire import EXECUTE, SYNC, Answer, Closed, Connection, Silence, bind, message, parse, query
 
 Connect = Callable[[], Connection]
