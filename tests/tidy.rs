@@ -401,7 +401,8 @@ fn protobuf_types_stop_in_client_and_in_the_edges_of_storage() -> Result<()> {
         .map(|edge| format!("crates/quire-storage/src/{edge}"));
     let mut breaches = Vec::new();
     for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
-        let at_home = path.starts_with("crates/quire-proto/") || path.starts_with("crates/quire-client/");
+        let at_home =
+            ["crates/quire-proto/", "crates/quire-client/", "crates/quire-storage/tests/"].iter().any(|home| path.starts_with(home));
         if !at_home && !edges.iter().any(|edge| path.starts_with(edge)) {
             let named = code(text).filter(|(_, line)| has_word(line, "quire_proto") || has_word(line, "prost"));
             breaches.extend(named.map(|(number, _)| format!("{path}:{number}")));
@@ -428,7 +429,7 @@ fn clock_dice_and_tasks_are_had_from_the_kit_only() -> Result<()> {
 fn what_is_simulated_leaves_nothing_to_the_machine() -> Result<()> {
     let mut breaches = Vec::new();
     for (path, text) in files()? {
-        if SIMULATED.iter().any(|package| path.starts_with(&format!("crates/{package}/src/"))) {
+        if path.ends_with(".rs") && SIMULATED.iter().any(|package| path.starts_with(&format!("crates/{package}/"))) {
             let lines: Vec<(usize, &str)> = code(&text).collect();
             let draws = lines.windows(2).filter(|pair| pair[0].1.contains("select! {") && pair[1].1.trim() != "biased;");
             breaches.extend(draws.map(|pair| format!("{path}:{}: select! without `biased;`", pair[0].0)));

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
-use openraft::rt::Instant;
 use parking_lot::Mutex;
 use quire_kit::{Shutdown, clock};
 
@@ -110,7 +109,7 @@ async fn purge(raft: &Raft, sizes: &Mutex<EntrySizes>) -> Result<(), Fatal<Group
     let metrics = raft.metrics().borrow_watched().clone();
     let answers = |node: &u64| {
         let answered = metrics.heartbeat.as_ref().and_then(|heard| heard.get(node)?.as_ref());
-        *node != metrics.id && answered.is_some_and(|at| at.elapsed() < SILENCE_MAX)
+        *node != metrics.id && answered.is_some_and(|at| clock::since(at.0) < SILENCE_MAX)
     };
     let followers = metrics.replication.iter().flatten().filter(|(node, _)| answers(node));
     let needed = followers.map(|(_, matched)| matched.map_or(0, |matched| matched.index + 1)).min();

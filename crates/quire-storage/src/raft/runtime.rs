@@ -112,7 +112,7 @@ impl<F: Future> Future for Timeout<F> {
 
 /// A moment, as openraft wants it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(clock::Instant);
+pub(crate) struct Moment(pub(super) clock::Instant);
 
 impl Instant for Moment {
     fn now() -> Moment {
