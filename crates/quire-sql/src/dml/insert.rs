@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
-use arrow::compute::concat_batches;
+use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{Ident, Insert, OnInsert, SelectItem, SetExpr, Statement, With};
@@ -19,7 +19,7 @@ use crate::dml::generated_columns::check_insert;
 use crate::dml::inserted_parts;
 use crate::dml::key_effects::KeyEffects;
 use crate::dml::point_statements::in_batches;
-use crate::dml::policy_checks::Checked;
+use crate::dml::policy_checks::{Checked, PolicyChecks};
 use crate::dml::returning::{Replaced, Returning, Written};
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
 use crate::dml::triggers::has_triggers;
@@ -191,6 +191,9 @@ impl StatementContext {
             }
             _ => (self.insert_batches(&table, rows, "INSERT", transaction).await?, Replaced::All(false)),
         };
+        if checks.is_some() && has_triggers(&table, transaction.catalog()) {
+            self.check_triggered(checks.as_ref(), &written, &replaced).await?;
+        }
         let count = written.iter().map(|batch| batch.num_rows() as u64).sum();
         let mut seen = vec![];
         for rows in &written {
@@ -202,6 +205,23 @@ impl StatementContext {
         }
         let returning = returning.map(|items| (Returning { table: shown, alias, items, joined: vec![], replaced }, seen));
         Ok(Written { what: "INSERT", count, returning })
+    }
+
+    /// Checks the inserted rows against the policies again, as BEFORE triggers have left them. UPDATE's policies check the replaced rows.
+    async fn check_triggered(&self, checks: Option<&PolicyChecks>, written: &[RecordBatch], replaced: &Replaced) -> Result<(), SqlError> {
+        let mut first = 0;
+        for rows in written {
+            let inserted = match replaced {
+                Replaced::All(_) => rows.clone(),
+                Replaced::Each(each) => {
+                    let is_new: Vec<bool> = each[first..first + rows.num_rows()].iter().map(|is_replaced| !is_replaced).collect();
+                    filter_record_batch(rows, &is_new.into()).map_err(arrow_error)?
+                }
+            };
+            first += rows.num_rows();
+            self.check_policies(checks, &inserted).await?;
+        }
+        Ok(())
     }
 
     /// RETURNING of an INSERT.

@@ -199,10 +199,14 @@ impl StatementContext {
                 count += self.merge_batch(&mut merging, &actions, &batch, transaction).await?;
             }
         }
-        let Merging { change, for_partitions, .. } = merging;
+        let Merging { change, for_partitions, checks, .. } = merging;
         if !for_partitions.is_empty() {
             let written = Box::pin(self.insert_in_parts(&table, for_partitions, ("MERGE", change.mode()), transaction)).await?;
-            count += written.iter().map(RecordBatch::num_rows).sum::<usize>();
+            for rows in &written {
+                // As the partitions' BEFORE triggers have left them.
+                self.check_policies(checks.inserted.as_ref(), rows).await?;
+                count += rows.num_rows();
+            }
         }
         self.end_change(change, &operations, transaction).await?;
         Ok(Written::rows("MERGE", count as u64))
