@@ -183,8 +183,9 @@ fn without_unused_bytes(rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
     if buffer_bytes <= 2 * bytes_of_rows(&rows) + COLUMN_SLACK_BYTES * rows.num_columns() {
         return Ok(rows);
     }
-    // `take` copies values of a fixed width, `compact` those of texts.
-    compact(&take_record_batch(&rows, &UInt64Array::from_iter_values(0..rows.num_rows() as u64))?)
+    // `compact` copies texts, and `take` values of a fixed width. `compact` comes first because it cuts off the items of other rows'
+    // arrays, for which `take` would allocate room.
+    take_record_batch(&compact(&rows)?, &UInt64Array::from_iter_values(0..rows.num_rows() as u64))
 }
 
 fn arrow_error(error: ArrowError) -> SqlError {
