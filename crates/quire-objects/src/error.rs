@@ -73,8 +73,9 @@ impl ObjectError {
         let reason = error.to_string();
         match error {
             Error::NotFound { .. } => ObjectError::NotFound { key: key.to_string() },
-            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => ObjectError::Denied { reason },
+            // Some stores report a quota with status 403.
             _ if is_full(&reason) => ObjectError::Full { reason },
+            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => ObjectError::Denied { reason },
             _ => ObjectError::Unavailable { reason },
         }
     }
@@ -83,4 +84,16 @@ impl ObjectError {
 /// S3 servers on a disk of their own say so with these codes; the crate keeps only the text.
 fn is_full(reason: &str) -> bool {
     ["XMinioStorageFull", "QuotaExceeded", "507 Insufficient Storage"].iter().any(|code| reason.contains(code))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exceeded_quota_is_a_full_store_also_with_status_403() {
+        let forbidden = |code: &str| object_store::Error::PermissionDenied { path: "key".into(), source: code.into() };
+        assert!(matches!(ObjectError::of_store("key", &forbidden("QuotaExceeded")), ObjectError::Full { .. }));
+        assert!(matches!(ObjectError::of_store("key", &forbidden("AccessDenied")), ObjectError::Denied { .. }));
+    }
 }
