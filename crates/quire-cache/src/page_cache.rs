@@ -163,8 +163,19 @@ impl PageCache {
     /// Keeps a page in memory that has been computed, and is in no segment.
     pub fn keep(&self, page: PageId, array: ArrayRef) {
         self.inner.memory.insert(page, array);
-        self.inner.inserted.lock().entry(page.segment).or_default().insert(page);
+        self.note_inserted(page);
         self.report_memory();
+    }
+
+    fn note_inserted(&self, page: PageId) {
+        let mut inserted = self.inner.inserted.lock();
+        let pages = inserted.entry(page.segment).or_default();
+        // Computed pages get ever new ids, so the set drops the evicted ones before it grows.
+        if pages.len() == pages.capacity() {
+            pages.retain(|page| self.inner.memory.contains(page));
+            pages.reserve(pages.len());
+        }
+        pages.insert(page);
     }
 
     /// Removes from memory the pages of all other segments than these.
