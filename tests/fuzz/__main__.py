@@ -5,17 +5,21 @@ import pathlib
 import random
 import re
 import sys
+import tempfile
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 
-from clients.servers import Failed, Quire, running
+from clients.servers import SCRATCH, Failed, Quire, running
+from cluster import Unfit  # benches/cluster.py
 
 from .samples import TABLES
+from .standalone import STANDALONE_TARGETS
 from .targets import TARGETS, Case
-from .wire import Closed, Connection, Silence
+from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 
-# Of one input. A long one on a busy machine takes some seconds.
-ANSWER_SECONDS_MAX = 30.0
+NAMES = [*TARGETS, *STANDALONE_TARGETS]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20
 
@@ -27,10 +31,10 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=400.0, help="for each target")
     parser.add_argument("--seed", type=int, default=1, help="of the first case; the others follow")
     parser.add_argument("--cases", type=int, help="for each target, instead of a time")
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"{', '.join(TARGETS)}; all of them if none is named")
+    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"{', '.join(NAMES)}; all of them if none is named")
     args = parser.parse_args()
-    if unknown := set(args.targets) - set(TARGETS):
-        parser.error(f"no target is called {', '.join(sorted(unknown))}; there are {', '.join(TARGETS)}")
+    if unknown := set(args.targets) - set(NAMES):
+        parser.error(f"no target is called {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
     return args
 
 
@@ -43,10 +47,27 @@ def one(case: Case, seed: int) -> tuple[bytes, str | None]:
         return b"", f"the session has ended: {closed.args}"
 
 
-def fuzz(name: str, port: int, args: argparse.Namespace) -> dict[str, str]:
+@contextmanager
+def started(name: str, quire: pathlib.Path, log: pathlib.Path) -> Iterator[Callable[[], Case]]:
+    """Starts what a target needs. Gives a function that makes the target's case, with a new session if the target has sessions."""
+    if name in STANDALONE_TARGETS:
+        log.write_bytes(b"")
+        with (
+            tempfile.TemporaryDirectory(prefix="quire-fuzz-", dir=SCRATCH) as work,
+            STANDALONE_TARGETS[name](quire, pathlib.Path(work), log) as case,
+        ):
+            yield lambda: case
+    else:
+        with running(Quire(quire), 1, log.parent, False) as [server]:
+            server.run(TABLES, "CREATE EXTENSION IF NOT EXISTS hstore")
+            connect = partial(Connection, server.port, ANSWER_SECONDS_MAX)
+            yield partial(TARGETS[name], connect)
+            connect().close()
+
+
+def fuzz(name: str, new_case: Callable[[], Case], args: argparse.Namespace) -> dict[str, str]:
     """Findings by their kind: the text without numbers."""
-    connect = partial(Connection, port, ANSWER_SECONDS_MAX)
-    case = TARGETS[name](connect)
+    case = new_case()
     found: dict[str, str] = {}
     begun, seed = time.monotonic(), args.seed
     while seed - args.seed < args.cases if args.cases else time.monotonic() - begun < args.seconds:
@@ -57,9 +78,8 @@ def fuzz(name: str, port: int, args: argparse.Namespace) -> dict[str, str]:
                 found[kind] = f"seed {seed}: {wrong[:600]}\n    {sent[:600]!r}"
                 print(f"{name}: {found[kind]}", flush=True)
             # Its session may be in any state.
-            case = TARGETS[name](connect)
+            case = new_case()
         seed += 1
-    connect().close()
     print(f"{name}: {seed - args.seed} cases, {len(found)} kinds of findings", flush=True)
     return found
 
@@ -68,16 +88,15 @@ def main() -> None:
     args = arguments()
     args.out.mkdir(parents=True, exist_ok=True)
     found: dict[str, str] = {}
-    for name in args.targets or list(TARGETS):
-        logs = args.out / name
-        logs.mkdir(exist_ok=True)
+    for name in args.targets or NAMES:
+        log = args.out / name / "quire-0.log"
+        log.parent.mkdir(exist_ok=True)
         try:
-            with running(Quire(args.quire.resolve()), 1, logs, False) as [server]:
-                server.run(TABLES, "CREATE EXTENSION IF NOT EXISTS hstore")
-                found |= {f"{name}: {kind}": text for kind, text in fuzz(name, server.port, args).items()}
-        except (Failed, Closed, Silence, ConnectionError) as error:
+            with started(name, args.quire.resolve(), log) as new_case:
+                found |= {f"{name}: {kind}": text for kind, text in fuzz(name, new_case, args).items()}
+        except (Failed, Unfit, Closed, Silence, ConnectionError) as error:
             found[f"{name}: server"] = f"the server has ended or does not answer: {error!r}"
-        if panics := re.findall(r".*panicked at.*", (logs / "quire-0.log").read_text(errors="replace")):
+        if panics := re.findall(r".*panicked at.*", log.read_text(errors="replace")):
             found[f"{name}: panic"] = panics[0]
             print(f"{name}: {panics[0]}", flush=True)
     (args.out / "findings.txt").write_text("\n".join(found.values()) + "\n")

@@ -5,6 +5,8 @@ import struct
 from dataclasses import dataclass, field
 
 HOST = "127.0.0.1"
+# Of one input. A long one on a busy machine takes some seconds.
+ANSWER_SECONDS_MAX = 30.0
 
 
 class Silence(Exception):
