@@ -110,7 +110,10 @@ impl StatementContext {
         let start = transaction.clone();
         self.begin_triggers(triggers.as_ref(), operations, transaction).await?;
         // The query's rows are those from before the statement's triggers, so each has to be looked up again.
-        let has_changed = parts.iter().any(|part| transaction.write_mark(part.id) != start.write_mark(part.id));
+        let has_changed = parts.iter().any(|part| {
+            let is_truncated = !transaction.written_to(part.id).is_some_and(|write| write.is_pinned_by(&pin));
+            is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
+        });
         let checks_each_key = access == TableAccess::Writes && operations == [Operation::Insert];
         let row_by_row = (access > TableAccess::None || has_changed).then(|| Arc::new(RowByRow { start, pin, checks_each_key }));
         Ok(Begun { triggers, mode: WriteMode { row_by_row, moves_within: None } })
