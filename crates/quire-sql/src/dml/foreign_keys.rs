@@ -58,7 +58,7 @@ impl StatementContext {
         what: &str,
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        let KeyEffects { outgoing, incoming, excluding } = effects;
+        let KeyEffects { outgoing, incoming, excluding, rows_may_move: _ } = effects;
         for excluding in excluding {
             self.exclude(table, excluding, what, transaction).await?;
         }

@@ -17,6 +17,8 @@ use crate::table::unique_key::arrow_error;
 /// The keys of foreign keys, and what exclusion constraints compare, that one statement's rows have to do with.
 #[derive(Default)]
 pub(crate) struct KeyEffects {
+    /// The table is a partition that updated rows may leave, so its referenced keys can go although they are not set.
+    pub(crate) rows_may_move: bool,
     pub(crate) outgoing: Vec<Outgoing>,
     pub(crate) incoming: Vec<Incoming>,
     pub(crate) excluding: Vec<Excluding>,
@@ -84,7 +86,7 @@ impl KeyEffects {
     pub(crate) fn setting(&mut self, set: &[usize]) {
         let sets = |positions: &[usize]| positions.iter().any(|p| set.contains(p));
         self.outgoing.retain(|o| sets(&o.positions));
-        self.incoming.retain(|i| sets(&i.positions));
+        self.incoming.retain(|i| self.rows_may_move || sets(&i.positions));
         self.excluding.retain(|excluding| excluding.reads(set));
     }
 
@@ -116,6 +118,22 @@ impl KeyEffects {
             let old = before.project(&incoming.positions).map_err(arrow_error)?;
             let new = after.map(|rows| rows.project(&incoming.positions)).transpose().map_err(arrow_error)?;
             incoming.changed.push((old, new));
+        }
+        Ok(())
+    }
+
+    /// Updated rows that leave this partition. A key that the update has not changed leaves with its row, so it counts as deleted.
+    pub(crate) fn moved(&mut self, before: &RecordBatch, after: &RecordBatch) -> Result<(), SqlError> {
+        for incoming in &mut self.incoming {
+            let keys = |rows: &RecordBatch| rows.project(&incoming.positions).map_err(arrow_error);
+            let (old, new) = (keys(before)?, keys(after)?);
+            let converter = converter(&old)?;
+            let comparable = |keys: &RecordBatch| converter.convert_columns(keys.columns()).map_err(arrow_error);
+            let (old_rows, new_rows) = (comparable(&old)?, comparable(&new)?);
+            let is_unchanged: BooleanArray = old_rows.iter().zip(new_rows.iter()).map(|(old, new)| Some(old == new)).collect();
+            if is_unchanged.true_count() > 0 {
+                incoming.changed.push((filter_record_batch(&old, &is_unchanged).map_err(arrow_error)?, None));
+            }
         }
         Ok(())
     }

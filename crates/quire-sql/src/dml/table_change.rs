@@ -178,7 +178,8 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<TableChange, SqlError> {
         let (&Intent { what, table, operations, set, finds_rows, .. }, Begun { triggers, mode }) = (intent, begun);
-        let writer = self.writer(table, what, transaction).await?;
+        let mut writer = self.writer(table, what, transaction).await?;
+        writer.effects.rows_may_move = mode.moves_within.is_some();
         let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.come_before(Operation::Update));
         let writer = match operations {
             _ if !finds_rows => writer,
@@ -285,6 +286,9 @@ impl StatementContext {
         }
         change.writer.effects.changed(&rows.before, rows.after.as_ref())?;
         if let Some(moving) = change.moving(&rows)? {
+            if let Some(after) = &rows.after {
+                change.writer.effects.moved(&chosen(&rows.before, &moving)?, &chosen(after, &moving)?)?;
+            }
             return Box::pin(self.write_moving(change, rows, &moving, transaction)).await;
         }
         let operation = rows.operation();
