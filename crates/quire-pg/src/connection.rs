@@ -538,18 +538,12 @@ pub(crate) fn count(counter: &std::sync::atomic::AtomicU64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{may_hold_password, tag_of};
+    use super::tag_of;
 
     #[test]
     fn tags() {
         assert_eq!(tag_of(("SELECT", true), 5), "SELECT 5");
         assert_eq!(tag_of(("INSERT", true), 5), "INSERT 0 5");
         assert_eq!(tag_of(("SHOW", false), 1), "SHOW");
-    }
-
-    #[test]
-    fn statements_about_passwords() {
-        assert!(may_hold_password("ALTER ROLE quire PassWord 'x'") && may_hold_password("password"));
-        assert!(!may_hold_password("SELECT pass, word") && !may_hold_password(""));
     }
 }

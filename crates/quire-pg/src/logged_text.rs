@@ -41,3 +41,14 @@ fn first_constant(sql: &str) -> Option<usize> {
     let is_parameter = |at: usize| sql[at..].starts_with('$') && sql[at + 1..].starts_with(|c: char| c.is_ascii_digit());
     sql.match_indices(['\'', '$']).map(|(at, _)| at).find(|at| !is_parameter(*at))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::mentions_password;
+
+    #[test]
+    fn statements_about_passwords() {
+        assert!(mentions_password("ALTER ROLE quire PassWord 'x'") && mentions_password("password"));
+        assert!(!mentions_password("SELECT pass, word") && !mentions_password(""));
+    }
+}
