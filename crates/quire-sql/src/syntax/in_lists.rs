@@ -14,7 +14,7 @@ use crate::syntax::outer_values::Given;
 use crate::syntax::{function_forms, queries};
 
 /// The rows among which one is looked for, and what their columns are called with a number.
-const ROWS: &str = "quire:rows";
+pub(crate) const ROWS: &str = "quire:rows";
 
 /// `(a, b) IN (SELECT …)` in a condition as EXISTS of an equal row, and NOT IN as NOT EXISTS of one that may be equal: that is true in the same
 /// cases, and where it is not, there is no telling false from NULL in a condition.

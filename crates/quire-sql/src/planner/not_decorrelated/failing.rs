@@ -19,6 +19,7 @@ use quire_walk::Walk;
 use crate::planner::node_expressions::expr_has_subquery;
 use crate::planner::operands::operand_field;
 use crate::planner::scalar_subqueries::query_of;
+use crate::syntax::in_lists;
 
 /// What the outer query asks of a subquery.
 #[derive(Clone, Copy, PartialEq)]
@@ -38,6 +39,11 @@ pub(super) fn fails_on_other_rows(subquery: &LogicalPlan, asked: Asked) -> bool 
 
 /// `read` are the columns that the nodes above read. The optimizer drops the others, such as the unused columns of a view.
 fn fails_below(node: &LogicalPlan, mut read: HashSet<Column>, asked: Asked) -> bool {
+    // `(a, b) IN (SELECT …)` has become an EXISTS over this relation. PostgreSQL, too, computes an uncorrelated subquery for all its rows.
+    if matches!(node, LogicalPlan::SubqueryAlias(rows) if rows.alias.table() == in_lists::ROWS && rows.input.all_out_ref_exprs().is_empty())
+    {
+        return false;
+    }
     let inputs = node.inputs();
     let is_read: Vec<bool> = node.schema().columns().iter().map(|column| read.contains(column)).collect();
     let computed = match node {
