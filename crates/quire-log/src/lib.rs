@@ -29,5 +29,7 @@ mod rewrite;
 
 mod purged;
 
+mod outcomes;
+
 #[cfg(test)]
 mod tests;

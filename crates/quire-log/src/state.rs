@@ -1,6 +1,6 @@
 //! The replicated state machine: applies entries, and remembers their outcomes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,12 +10,10 @@ use quire_types::{
 };
 
 use crate::Level;
+use crate::outcomes::Outcomes;
 use crate::purged::Purged;
 use crate::record::{Record, TableLsns};
 use crate::window::{Key, Lock, Window, claim, read_claim};
-
-/// Outcomes remembered: a client asks again for 30 seconds at most, and one log does not commit 25,000 times a second for that long.
-const OUTCOMES_MAX: usize = 750_000;
 
 /// Everything that decisions depend on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,11 +25,7 @@ pub struct State {
     pub(crate) window: Window<Key>,
     pub(crate) locks: Window<Lock>,
     pub(crate) purged: Purged,
-    /// A tree, whose memory follows the number of outcomes. A hash table doubles once more long after that number is constant.
-    outcomes: BTreeMap<TxnId, Outcome>,
-    /// Transactions by age, oldest first; the first has number `next_outcome - len`.
-    outcome_order: VecDeque<TxnId>,
-    next_outcome: u64,
+    outcomes: Outcomes,
 }
 
 /// What applying an entry did: to be written down all together or not at all.
@@ -56,7 +50,7 @@ impl State {
     /// The state that wrote `changes` (a view's dump) and `records`.
     pub fn load(changes: &[Change], records: impl IntoIterator<Item = Record>) -> State {
         let mut state = State::default();
-        let mut lsn = Lsn(0);
+        let (mut lsn, mut outcomes_end) = (Lsn(0), 0);
         let (mut keys, mut locks) = (Vec::new(), Vec::new());
         let mut purged = BTreeMap::new();
         let mut outcomes = BTreeMap::new();
@@ -65,7 +59,7 @@ impl State {
             match record {
                 Record::Position { lsn: at, next_outcome, window_floor, locks_floor } => {
                     lsn = at;
-                    state.next_outcome = next_outcome;
+                    outcomes_end = next_outcome;
                     floors = (window_floor, locks_floor);
                 }
                 Record::Outcome { number, txn_id, outcome } => {
@@ -93,9 +87,10 @@ impl State {
             let forgotten = state.purged.remember(lsn, table, rows);
             assert!(forgotten.is_empty(), "what was written down is remembered");
         }
+        state.outcomes = Outcomes::starting_at(outcomes_end - outcomes.len() as u64);
         for (txn_id, outcome) in outcomes.into_values() {
-            state.outcome_order.push_back(txn_id);
-            state.outcomes.insert(txn_id, outcome);
+            let forgotten = state.outcomes.remember(txn_id, outcome);
+            assert!(forgotten.is_none(), "what was written down is remembered");
         }
         state
     }
@@ -112,8 +107,8 @@ impl State {
     }
 
     /// The outcome of a transaction, while it is remembered.
-    pub fn outcome(&self, txn_id: TxnId) -> Option<&Outcome> {
-        self.outcomes.get(&txn_id)
+    pub fn outcome(&self, txn_id: TxnId) -> Option<Outcome> {
+        self.outcomes.get(txn_id)
     }
 
     pub(crate) fn table_lsns(&self, table: TableId) -> TableLsns {
@@ -131,11 +126,7 @@ impl State {
 
     /// Everything but the view, as records for [`State::load`].
     pub fn dump_records(&self) -> Vec<Record> {
-        let first = self.next_outcome - self.outcome_order.len() as u64;
-        let outcomes = self.outcome_order.iter().enumerate().filter_map(|(i, txn_id)| {
-            let outcome = self.outcomes.get(txn_id)?.clone();
-            Some(Record::Outcome { number: first + i as u64, txn_id: *txn_id, outcome })
-        });
+        let outcomes = self.outcomes.iter().map(|(number, txn_id, outcome)| Record::Outcome { number, txn_id, outcome });
         let keys = self.window.claims().map(|(lsn, keys)| Record::Keys { lsn, keys: keys.to_vec() });
         let locks = self.locks.claims().map(|(lsn, locks)| Record::Locks { lsn, locks: locks.to_vec() });
         let tables = self.lsns.iter().map(|(table, lsns)| Record::Table { table: *table, lsns: *lsns });
@@ -146,7 +137,7 @@ impl State {
     pub(crate) fn position(&self) -> Record {
         Record::Position {
             lsn: self.view.lsn,
-            next_outcome: self.next_outcome,
+            next_outcome: self.outcomes.next_number(),
             window_floor: self.window.floor(),
             locks_floor: self.locks.floor(),
         }
@@ -162,9 +153,9 @@ impl State {
     }
 
     fn apply_commit(&mut self, commit: Commit) -> Applied {
-        if let Some(first) = self.outcomes.get(&commit.txn_id) {
+        if let Some(first) = self.outcomes.get(commit.txn_id) {
             // A retry gets the first answer, never a second effect.
-            return Applied { outcome: first.clone(), changes: vec![], records: vec![], delta: vec![] };
+            return Applied { outcome: first, changes: vec![], records: vec![], delta: vec![] };
         }
         let txn_id = commit.txn_id;
         let mut applied = match self.objection(&commit) {
@@ -291,17 +282,8 @@ impl State {
     }
 
     fn remember(&mut self, txn_id: TxnId, outcome: &Outcome, records: &mut Vec<Record>) {
-        records.push(Record::Outcome { number: self.next_outcome, txn_id, outcome: outcome.clone() });
-        self.next_outcome += 1;
-        self.outcomes.insert(txn_id, outcome.clone());
-        self.outcome_order.push_back(txn_id);
-        if self.outcome_order.len() > OUTCOMES_MAX {
-            // In blocks, so that forgetting is one range deletion for many commits.
-            for txn_id in self.outcome_order.drain(..OUTCOMES_MAX / 10) {
-                self.outcomes.remove(&txn_id);
-            }
-            records.push(Record::OutcomesTrimmed { below: self.next_outcome - self.outcome_order.len() as u64 });
-        }
+        records.push(Record::Outcome { number: self.outcomes.next_number(), txn_id, outcome: outcome.clone() });
+        records.extend(self.outcomes.remember(txn_id, outcome.clone()).map(|below| Record::OutcomesTrimmed { below }));
     }
 }
 

@@ -215,7 +215,7 @@ impl StateMachine {
 
     /// What a transaction was told, while it is remembered.
     pub(crate) fn outcome(&self, txn_id: TxnId) -> Option<Outcome> {
-        self.state.outcome(txn_id).cloned()
+        self.state.outcome(txn_id)
     }
 
     /// Decides what an entry does; what is to be written down and shown goes to the others' of its batch.
