@@ -24,6 +24,7 @@ use crate::session::show;
 use crate::session::transaction_block::Block;
 use crate::syntax::access::Identity;
 use crate::syntax::identifiers::fold;
+use crate::syntax::respelled::is_deferrable;
 use crate::transaction::open_sessions::State;
 use crate::transaction::restricted_settings::is_restricted;
 use crate::transaction::temporary_tables::TempObjects;
@@ -166,7 +167,8 @@ impl Session {
                     for mode in &modes {
                         match mode {
                             TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot) => {
-                                self.assign("default_transaction_deferrable", Some("on"), false)?;
+                                let on = if is_deferrable(&modes) { "on" } else { "off" };
+                                self.assign("default_transaction_deferrable", Some(on), false)?;
                             }
                             TransactionMode::IsolationLevel(level) => {
                                 self.assign("default_transaction_isolation", Some(&level.to_string()), false)?;

@@ -13,6 +13,7 @@ use crate::dml::response::Response;
 use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
 use crate::session::transaction_block::{Block, Shared};
+use crate::syntax::respelled::is_deferrable;
 use crate::transaction::state::Transaction;
 
 impl Session {
@@ -188,8 +189,9 @@ fn apply_modes(transaction: &mut Transaction, modes: &[TransactionMode], in_save
     let too_late = |message: &str| Err(SqlError::new("25001", message));
     for mode in modes {
         match mode {
-            // What `tokens` makes of DEFERRABLE.
-            TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot) => transaction.deferrable = true,
+            TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot) => {
+                transaction.deferrable = is_deferrable(modes);
+            }
             TransactionMode::IsolationLevel(level) => {
                 let is_uncommitted = *level == TransactionIsolationLevel::ReadUncommitted;
                 let level = match level {

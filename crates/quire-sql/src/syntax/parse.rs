@@ -89,7 +89,7 @@ pub(crate) fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<Pa
 
 fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
     let sql: &str = source;
-    let pieces = match tokens::pieces(sql, own) {
+    let pieces = match tokens::pieces(sql, own, from) {
         Ok(pieces) => pieces.map_err(|e| e.located_in(sql))?,
         Err(error) => return Err(parser_error(&ParserError::from(error), sql)),
     };

@@ -2,7 +2,7 @@
 //!
 //! Tokens keep their places in the text, so that errors still point where the user looks.
 
-use datafusion::sql::sqlparser::ast::Statement;
+use datafusion::sql::sqlparser::ast::{Statement, TransactionIsolationLevel, TransactionMode};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -471,16 +471,19 @@ fn whole_statement(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>,
 }
 
 /// `BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY, DEFERRABLE`: such a transaction waits in PostgreSQL for a snapshot with which it cannot fail.
-/// Here it need not wait, and the parser does not know the word: it gets a level that PostgreSQL does not have.
+/// Here it need not wait, and the parser does not know the word: it gets a level that PostgreSQL does not have, and NOT gets that level again.
 fn deferrable(tokens: &mut Vec<TokenWithSpan>) {
     let is_transaction = !is_word(tokens.first(), "SET") || tokens.iter().any(|token| is_word(Some(token), "TRANSACTION"));
     let Some(at) = tokens.iter().position(|token| is_word(Some(token), "DEFERRABLE")).filter(|_| is_transaction) else { return };
-    if !is_word(tokens.get(at.wrapping_sub(1)), "NOT") {
-        tokens.splice(at..=at, words(tokens[at].span, "ISOLATION LEVEL SNAPSHOT"));
-        return;
-    }
-    let is_listed = at > 2 && is(tokens.get(at - 2), &Token::Comma);
-    tokens.drain(at - 1 - usize::from(is_listed)..=at);
+    let from = at - usize::from(is_word(tokens.get(at.wrapping_sub(1)), "NOT"));
+    let marks: Vec<_> = (from..=at).flat_map(|_| words(tokens[at].span, "ISOLATION LEVEL SNAPSHOT")).collect();
+    tokens.splice(from..=at, marks);
+}
+
+/// Whether these modes of a transaction say DEFERRABLE, and not NOT DEFERRABLE.
+pub(crate) fn is_deferrable(modes: &[TransactionMode]) -> bool {
+    let marks = modes.iter().filter(|mode| **mode == TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot)).count();
+    marks == 1
 }
 
 /// `SET SCHEMA 's'`, `SET XML OPTION DOCUMENT`: the standard's words for two settings.

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenize
 use crate::SqlError;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::own_database::OwnDatabase;
+use crate::syntax::parse::TextSource;
 use crate::syntax::pg_statement::{self, PgStatement};
 use crate::syntax::respelled::respelled;
 use crate::syntax::string_constants::can_be_plain;
@@ -32,15 +33,15 @@ pub(crate) struct Pieces {
 }
 
 /// The statements of a query string.
-pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>) -> Result<Result<Pieces, SqlError>, TokenizerError> {
+pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<Result<Pieces, SqlError>, TokenizerError> {
     let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location()?;
     Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(signs_apart).and_then(|tokens| match own {
-        Some(own) => rewrite(own.leave_out(tokens)),
-        None => rewrite(tokens),
+        Some(own) => rewrite(own.leave_out(tokens), from),
+        None => rewrite(tokens, from),
     }))
 }
 
-fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Pieces, SqlError> {
+fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Pieces, SqlError> {
     let (mut pieces, mut passwords) = (vec![], vec![]);
     let mut rest = tokens.into_iter();
     while !rest.as_slice().is_empty() {
@@ -48,6 +49,9 @@ fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Pieces, SqlError> {
         let end = body.pop_if(|last| last.token == Token::SemiColon);
         let parts = schema_elements::parts(&body);
         parts.iter().try_for_each(|part| clauses::check_tokens(part))?;
+        if from == TextSource::User {
+            clauses::check_ordinality(&body)?;
+        }
         if parts.len() > 1 {
             let part = |part: &[TokenWithSpan]| match pg_statement::parse(part)? {
                 Some(statement) => Ok(Piece::Pg(statement)),
@@ -166,7 +170,7 @@ fn bits(text: &str, span: Span) -> Result<TokenWithSpan, SqlError> {
 /// For tests: the tokens of a query string that the parser knows.
 #[cfg(test)]
 pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let pieces = pieces(sql, None).expect("it has tokens")?.pieces;
+    let pieces = pieces(sql, None, TextSource::User).expect("it has tokens")?.pieces;
     let tokens = |piece| match piece {
         Piece::Sql(tokens) => tokens,
         Piece::Pg(_) | Piece::Schema(_) => vec![],

@@ -24,7 +24,7 @@ use quire_walk::Visit;
 
 use crate::SqlError;
 
-pub(crate) use tokens::check_tokens;
+pub(crate) use tokens::{check_ordinality, check_tokens};
 
 /// Checks a statement or an expression, with everything in it.
 pub(crate) fn check(tree: &impl Visit) -> Result<(), SqlError> {

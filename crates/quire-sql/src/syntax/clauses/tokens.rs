@@ -26,6 +26,24 @@ pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     refused.map_or(Ok(()), |token| Err(syntax_error(&token.token).at_span(token.span)))
 }
 
+/// WITH ORDINALITY follows a call. Behind the name of a table it is the mark for ONLY, which only stored definitions have.
+pub(crate) fn check_ordinality(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
+    let names_a_query = |at: usize| match (tokens.get(at), tokens.get(at + 1)) {
+        (Some(next), _) if next.token == Token::LParen => true,
+        (next, Some(after)) if is_word(next, "AS") => {
+            after.token == Token::LParen || matches!(keyword(Some(after)), Keyword::MATERIALIZED | Keyword::NOT)
+        }
+        _ => false,
+    };
+    let follows_a_name = |at: &usize| {
+        matches!(tokens[at - 1].token, Token::Word(_))
+            && keyword(tokens.get(*at)) == Keyword::WITH
+            && keyword(tokens.get(at + 1)) == Keyword::ORDINALITY
+            && !names_a_query(at + 2)
+    };
+    (1..tokens.len()).find(follows_a_name).map_or(Ok(()), |at| Err(syntax_error(&tokens[at].token).at_span(tokens[at].span)))
+}
+
 /// A word between CREATE and the kind of object that does not go with that kind, as in `CREATE TEMP INDEX`.
 fn create_modifier(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
     let is_any = |at: usize, words: &[&str]| words.iter().any(|word| is_word(tokens.get(at), word));
