@@ -8,6 +8,7 @@ use quire_link::Trust;
 use crate::commit::Commits;
 use crate::earlier_points::Kept;
 use crate::leader::Leader;
+use crate::lock_connection::LockConnections;
 use crate::node::Node;
 use crate::nodes::Nodes;
 use crate::recent_rows::RecentRows;
@@ -53,6 +54,8 @@ pub(crate) struct Inner {
     pub(crate) leader: Leader,
     /// The last view, and who waits for the next one.
     pub(crate) snapshots: Snapshots,
+    /// The locks of transactions.
+    pub(crate) locks: LockConnections,
     /// Who waits to commit.
     pub(crate) commits: Commits,
     /// Delta rows that came with snapshots.
@@ -88,6 +91,7 @@ impl StorageClient {
             deadlines,
             leader: Leader::new(nodes.clone()),
             snapshots: Snapshots::default(),
+            locks: LockConnections::default(),
             commits: Commits::default(),
             recent_rows: RecentRows::default(),
             reader: quire_kit::random::u128(),

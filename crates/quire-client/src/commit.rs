@@ -17,6 +17,7 @@ use crate::client::{Inner, StorageClient};
 use crate::error::ClientError;
 use crate::leader::{Failed, FailedKind};
 use crate::node::{MESSAGE_BYTES_MAX, Node};
+use crate::transaction_locks::TransactionLocks;
 
 /// gRPC frames and the request's own fields.
 const OVERHEAD_BYTES: usize = 1 << 10;
@@ -61,6 +62,7 @@ impl Queue {
 #[derive(Debug)]
 struct Waiting {
     commit: v1::Commit,
+    locks: v1::CommitLocks,
     txn_id: TxnId,
     /// Back-pressure has held it up already.
     has_waited: bool,
@@ -74,16 +76,24 @@ impl StorageClient {
     /// The answer is durable on a majority. Without an answer in time it is [`ClientError::Unknown`], and asking again
     /// with the same `txn_id` tells what became of it; any other error says that nothing happened.
     pub async fn commit(&self, commit: Commit) -> Result<Outcome, ClientError> {
+        self.commit_holding(commit, None).await
+    }
+
+    /// Likewise of a transaction that may hold locks. If it commits, they are released by then.
+    pub async fn commit_holding(&self, commit: Commit, locks: Option<&TransactionLocks>) -> Result<Outcome, ClientError> {
         let moves_only = |change: &CatalogChange| matches!(change, CatalogChange::MoveSequence { .. });
         let defines = !commit.catalog.iter().all(moves_only) || commit.writes.iter().any(|write| write.truncate);
-        let outcome = self.send_commit(commit).await;
+        let outcome = self.send_commit(commit, locks.map(TransactionLocks::for_commit).unwrap_or_default()).await;
+        if let (Ok(Outcome::Committed(_)), Some(locks)) = (&outcome, locks) {
+            locks.committed();
+        }
         if defines || matches!(outcome, Err(ClientError::Refused { .. })) {
             self.outdate_view();
         }
         outcome
     }
 
-    async fn send_commit(&self, commit: Commit) -> Result<Outcome, ClientError> {
+    async fn send_commit(&self, commit: Commit, locks: v1::CommitLocks) -> Result<Outcome, ClientError> {
         let txn_id = commit.txn_id;
         let log_id = self.known_log_id().await?;
         let bytes = commit.bytes();
@@ -103,10 +113,10 @@ impl StorageClient {
             });
         }
         if alone || bytes > SHARED_BYTES_MAX {
-            return Box::pin(send_one(&self.inner, log_id, encoded, txn_id)).await;
+            return Box::pin(send_one(&self.inner, log_id, (encoded, locks), txn_id)).await;
         }
         let (answer, answered) = oneshot::channel();
-        enqueue(&self.inner, log_id, Waiting { commit: encoded, txn_id, has_waited: false, answer });
+        enqueue(&self.inner, log_id, Waiting { commit: encoded, locks, txn_id, has_waited: false, answer });
         // Without an answer the runtime is shutting down, and the request may be on its way.
         answered.await.unwrap_or(Err(ClientError::Unknown(txn_id)))
     }
@@ -177,25 +187,26 @@ async fn gather(commits: &Commits) {
 
 async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<Waiting>) {
     let (mut commits, mut callers) = (Vec::with_capacity(waiting.len()), Vec::with_capacity(waiting.len()));
-    let mut waited = vec![];
-    for (place, Waiting { commit, txn_id, has_waited, answer }) in waiting.into_iter().enumerate() {
+    let (mut waited, mut all_locks) = (vec![], Vec::with_capacity(waiting.len()));
+    for (place, Waiting { commit, locks, txn_id, has_waited, answer }) in waiting.into_iter().enumerate() {
         commits.push(commit);
+        all_locks.push(locks);
         callers.push((txn_id, answer));
         if has_waited {
             waited.push(place as u32);
         }
     }
-    let request = v1::CommitRequest { log_id: log_id.to_string(), commits, lets_wait: true, waited };
+    let request = v1::CommitRequest { log_id: log_id.to_string(), commits, lets_wait: true, waited, locks: all_locks };
     match ask(inner, &request).await {
         Ok(answers) => {
-            for ((commit, (txn_id, answer)), told) in request.commits.into_iter().zip(callers).zip(answers) {
+            for (((commit, locks), (txn_id, answer)), told) in request.commits.into_iter().zip(request.locks).zip(callers).zip(answers) {
                 match told {
                     Answer::Decided(outcome) => {
                         // a caller that gave up has dropped its end
                         let _gone = answer.send(Ok(outcome));
                     }
                     Answer::Waits(delay) => {
-                        let waiting = Waiting { commit, txn_id, has_waited: true, answer };
+                        let waiting = Waiting { commit, locks, txn_id, has_waited: true, answer };
                         quire_kit::threads::serve("held up", enqueue_later(inner.clone(), log_id.to_string(), waiting, delay));
                     }
                 }
@@ -203,7 +214,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<Waiting>) 
         }
         // One that storage will not have must not take the others with it.
         Err(failed) if failed.kind == FailedKind::Refused && callers.len() > 1 => {
-            for (commit, (txn_id, answer)) in request.commits.into_iter().zip(callers) {
+            for (commit, (txn_id, answer)) in request.commits.into_iter().zip(request.locks).zip(callers) {
                 let _gone = answer.send(send_one(inner, log_id.to_string(), commit, txn_id).await);
             }
         }
@@ -224,13 +235,18 @@ async fn enqueue_later(inner: Arc<Inner>, log_id: String, waiting: Waiting, dela
 #[derive(Debug)]
 enum Answer {
     Decided(Outcome),
-    /// Its table is being written faster than it is sealed and merged: to be sent again after this time. Others of the request do not wait.
+    /// Its table is being written faster than it is sealed and merged, or another transaction holds up its commits: to be sent again after this time. Others of the request do not wait.
     Waits(Duration),
 }
 
-async fn send_one(inner: &Inner, log_id: String, commit: v1::Commit, txn_id: TxnId) -> Result<Outcome, ClientError> {
+async fn send_one(
+    inner: &Inner,
+    log_id: String,
+    (commit, locks): (v1::Commit, v1::CommitLocks),
+    txn_id: TxnId,
+) -> Result<Outcome, ClientError> {
     // Storage itself lets it wait, if need be.
-    let answers = ask(inner, &v1::CommitRequest { log_id, commits: vec![commit], ..Default::default() }).await;
+    let answers = ask(inner, &v1::CommitRequest { log_id, commits: vec![commit], locks: vec![locks], ..Default::default() }).await;
     match answers.map_err(|failed| error(&failed, txn_id))?.into_iter().next() {
         Some(Answer::Decided(outcome)) => Ok(outcome),
         Some(Answer::Waits(_)) | None => Err(ClientError::Unknown(txn_id)),
@@ -314,7 +330,13 @@ mod tests {
     fn a_request_waits_for_as_many_as_the_last_one_carried() {
         let ms = Duration::from_millis;
         let queue = |last, waiting: usize| {
-            let one = || Waiting { commit: v1::Commit::default(), txn_id: TxnId(0), has_waited: false, answer: oneshot::channel().0 };
+            let one = || Waiting {
+                commit: v1::Commit::default(),
+                locks: v1::CommitLocks::default(),
+                txn_id: TxnId(0),
+                has_waited: false,
+                answer: oneshot::channel().0,
+            };
             Queue { last, waiting: std::iter::repeat_with(one).take(waiting).collect(), requests: 0 }
         };
         assert_eq!(Queue::default().delay(), ms(0));

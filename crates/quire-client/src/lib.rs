@@ -1,4 +1,4 @@
-//! Compute's only way to storage: snapshots, commits, uploads, deltas, pages.
+//! Compute's only way to storage: snapshots, locks, commits, uploads, deltas, pages.
 //!
 //! A [`StorageClient`] knows the addresses of some storage nodes and nothing else that matters: who belongs to the group and who leads
 //! is found out by asking, and asked again when the answer stops being true. Every call has a deadline and ends by it with a reason;
@@ -42,7 +42,12 @@ pub use earlier_points::PastPoint;
 mod commit;
 
 mod locks;
-pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LocksLost, SessionLocks};
+pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost, SessionLocks};
+
+mod lock_connection;
+
+mod transaction_locks;
+pub use transaction_locks::{IfLocked, LockError, Patience, Taken, TransactionLocks, WantedLock};
 
 mod notifications;
 pub use notifications::{Listening, Missed};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quire_kit::clock;
 use quire_proto::v1;
-use quire_types::{DatabaseId, FIRST_DATABASE};
+use quire_types::{DatabaseId, FIRST_DATABASE, LockMode, LockName};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
@@ -40,15 +40,64 @@ impl From<v1::AdvisoryLock> for AdvisoryLock {
     }
 }
 
-/// A lock that a session of some compute node has or waits for.
-#[derive(Clone, Copy, Debug)]
-pub struct ListedLock {
-    /// Which.
-    pub lock: AdvisoryLock,
+/// A session, as the leader knows the owners of locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LockSession {
+    /// Drawn at random. By this number the search for deadlocks joins a session's advisory locks with those of its transaction.
+    pub id: u64,
     /// What the session's client knows it by.
     pub pid: i32,
+}
+
+impl LockSession {
+    /// A new session.
+    pub fn new(pid: i32) -> LockSession {
+        LockSession { id: quire_kit::random::u64().max(1), pid }
+    }
+}
+
+/// A lock that a session of some compute node has or waits for.
+#[derive(Clone, Debug)]
+pub struct ListedLock {
+    /// What it is on.
+    pub name: LockName,
+    /// In which mode.
+    pub mode: LockMode,
+    /// What the session's client knows it by.
+    pub pid: i32,
+    /// The same number for all locks of one transaction.
+    pub transaction: u32,
     /// False while it waits.
     pub is_granted: bool,
+    /// While it waits: the pids of the sessions that it waits for. A leader of a version with advisory locks alone names none.
+    pub blockers: Vec<i32>,
+    /// While it waits: since when, in microseconds since 1970.
+    pub waits_since_us: Option<u64>,
+}
+
+impl ListedLock {
+    pub(crate) fn from_wire(listed: &v1::ListedLock) -> Option<ListedLock> {
+        let (name, mode) = match listed.lock.map(AdvisoryLock::from) {
+            Some(AdvisoryLock { key, is_pair, is_shared, database }) => {
+                (LockName::Advisory { database, key, is_pair }, if is_shared { LockMode::Share } else { LockMode::Exclusive })
+            }
+            None => listed.any.as_ref()?.try_into().ok()?,
+        };
+        let v1::ListedLock { pid, transaction, is_granted, waits_since_us, .. } = *listed;
+        let waits_since_us = (waits_since_us > 0).then_some(waits_since_us);
+        Some(ListedLock { name, mode, pid, transaction, is_granted, blockers: listed.blockers.clone(), waits_since_us })
+    }
+
+    /// The lock, if it is an advisory one.
+    pub fn advisory(&self) -> Option<AdvisoryLock> {
+        let LockName::Advisory { database, key, is_pair } = self.name else { return None };
+        Some(AdvisoryLock { key, is_pair, is_shared: self.mode == LockMode::Share, database })
+    }
+}
+
+/// A time as requests have it, where 0 says that there is none.
+pub(crate) fn milliseconds(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
 /// What became of the wish for a lock.
@@ -74,8 +123,7 @@ pub struct LocksLost(String);
 pub struct SessionLocks {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     replies: Streaming<v1::LockReply>,
-    /// What the session's client knows it by.
-    pid: i32,
+    session: LockSession,
     /// The number of the last request.
     last: u64,
     /// For an answer that waits for no other session.
@@ -86,7 +134,7 @@ pub struct SessionLocks {
 struct Pending {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     id: u64,
-    pid: i32,
+    session: LockSession,
     is_answered: bool,
 }
 
@@ -94,32 +142,39 @@ impl Drop for Pending {
     fn drop(&mut self) {
         if !self.is_answered {
             // without a stream there is nothing to give up
-            let _gone =
-                self.requests.send(v1::LockRequest { id: self.id, action: v1::LockAction::GiveUp.into(), locks: vec![], pid: self.pid });
+            let LockSession { id: session, pid } = self.session;
+            let _gone = self.requests.send(v1::LockRequest {
+                id: self.id,
+                action: v1::LockAction::GiveUp.into(),
+                pid,
+                session,
+                ..Default::default()
+            });
         }
     }
 }
 
 impl StorageClient {
     /// Opens a session's locks; it has none yet.
-    pub async fn session_locks(&self, pid: i32) -> Result<SessionLocks, ClientError> {
+    pub async fn session_locks(&self, session: LockSession) -> Result<SessionLocks, ClientError> {
         let deadline = self.inner.deadlines.snapshot;
         match self.inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
-            Ok((requests, replies)) => Ok(SessionLocks { requests, replies, pid, last: 0, deadline }),
+            Ok((requests, replies)) => Ok(SessionLocks { requests, replies, session, last: 0, deadline }),
             Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
             Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
         }
     }
 
-    /// The locks of all sessions: for each who has it, then who waits, in the order of their turns.
-    pub async fn listed_locks(&self) -> Result<Vec<ListedLock>, ClientError> {
-        let attempt = |node: Arc<Node>| async move { Ok(node.locks()?.list(v1::ListLocksRequest {}).await?.into_inner().locks) };
+    /// The locks of all sessions: for each who has it, then who waits, in the order of their turns. Locks of rows and keys are listed only
+    /// while somebody waits for them. The weak locks on tables are all there only `with_cached`, which makes every compute node report them.
+    pub async fn listed_locks(&self, with_cached: bool) -> Result<Vec<ListedLock>, ClientError> {
+        let attempt =
+            |node: Arc<Node>| async move { Ok(node.locks()?.list(v1::ListLocksRequest { with_cached }).await?.into_inner().locks) };
         let locks = self.inner.leader.call(self.inner.deadlines.snapshot, attempt).await.map_err(|failed| match failed.not_yet {
             true => ClientError::NotYet { reason: failed.reason },
             false => ClientError::Unavailable { reason: failed.reason },
         })?;
-        let listed = |v1::ListedLock { lock, pid, is_granted }| Some(ListedLock { lock: lock?.into(), pid, is_granted });
-        Ok(locks.into_iter().filter_map(listed).collect())
+        Ok(locks.iter().filter_map(ListedLock::from_wire).collect())
     }
 }
 
@@ -134,8 +189,8 @@ async fn open(node: &Node) -> Result<Stream, Status> {
 
 impl SessionLocks {
     /// Takes a lock, and waits for as long as others have it. Dropped before it is done, it takes nothing.
-    pub async fn take(&mut self, lock: AdvisoryLock) -> Result<LockOutcome, LocksLost> {
-        self.ask(v1::LockAction::Take, vec![lock]).await
+    pub async fn take(&mut self, lock: AdvisoryLock, deadlock_timeout: Duration) -> Result<LockOutcome, LocksLost> {
+        self.ask(v1::LockAction::Take, vec![lock], milliseconds(deadlock_timeout)).await
     }
 
     /// Takes a lock if nobody has it.
@@ -156,16 +211,17 @@ impl SessionLocks {
     async fn ask_soon(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>) -> Result<LockOutcome, LocksLost> {
         let deadline = self.deadline;
         let late = |_| LocksLost(format!("no answer within {} s", deadline.as_secs()));
-        clock::timeout(deadline, self.ask(action, locks)).await.map_err(late)?
+        clock::timeout(deadline, self.ask(action, locks, 0)).await.map_err(late)?
     }
 
-    async fn ask(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>) -> Result<LockOutcome, LocksLost> {
+    async fn ask(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>, deadlock_timeout_ms: u32) -> Result<LockOutcome, LocksLost> {
         self.last += 1;
         let id = self.last;
-        let request = v1::LockRequest { id, action: action.into(), locks: locks.into_iter().map(Into::into).collect(), pid: self.pid };
+        let (LockSession { id: session, pid }, locks) = (self.session, locks.into_iter().map(Into::into).collect());
+        let request = v1::LockRequest { id, action: action.into(), locks, pid, session, deadlock_timeout_ms };
         // The replies say why it has ended, if it has.
         let _gone = self.requests.send(request);
-        let mut pending = Pending { requests: self.requests.clone(), id, pid: self.pid, is_answered: false };
+        let mut pending = Pending { requests: self.requests.clone(), id, session: self.session, is_answered: false };
         loop {
             match self.replies.message().await {
                 Ok(Some(reply)) if reply.id == id => {

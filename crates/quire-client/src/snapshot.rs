@@ -1,6 +1,6 @@
 //! Snapshots: the last view, brought up to date by one request that many callers share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_proto::v1;
-use quire_types::{CatalogChange, Change, Lsn, TableId};
+use quire_types::{CatalogChange, Change, Lsn, RowSet, TableId};
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -23,6 +23,9 @@ use crate::snapshot_calls;
 /// For a storage node to note that its old rows are read.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Purged rows that are kept of a table, in words of 8 bytes, and as many from before them: 4 MiB together at most.
+const PURGED_WORDS_MAX: u64 = 1 << 18;
+
 /// What is known, and who waits to know more.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
@@ -35,10 +38,16 @@ struct State {
     /// Callers since the running request was sent: the next request is theirs.
     waiting: Vec<oneshot::Sender<Result<Arc<View>, ClientError>>>,
     running: bool,
+    /// A request is to be sent even if nobody waits: it carries operations on locks.
+    is_due: bool,
     /// What the running request's last attempt said, for callers whose time is over before its is.
     trouble: Option<String>,
     /// How often definitions have changed through this client.
     definitions: u64,
+    /// By table, the deleted rows that have lately left its segments and so its views' sets of deleted rows: the newer ones, and the older.
+    purged: HashMap<TableId, [RowSet; 2]>,
+    /// The last snapshot that began from nothing. What was purged before it is not known.
+    followed_since: Lsn,
 }
 
 #[derive(Clone, Debug)]
@@ -52,6 +61,12 @@ struct Known {
 }
 
 impl State {
+    fn run(&mut self, inner: &Arc<Inner>) {
+        if !std::mem::replace(&mut self.running, true) {
+            quire_kit::threads::serve("snapshots", serve(inner.clone()));
+        }
+    }
+
     /// What is known, if it has every definition that was committed through this client.
     fn latest(&self) -> Option<&Known> {
         self.known.as_ref().filter(|known| known.definitions == self.definitions)
@@ -68,6 +83,7 @@ struct Answer {
     /// By name only.
     segments: Vec<v1::NamedSegments>,
     leased_until: Instant,
+    locks: Option<v1::LockAnswers>,
 }
 
 impl StorageClient {
@@ -76,18 +92,20 @@ impl StorageClient {
     /// Callers share a request only if it was sent after they asked; there is at most one on its way. None is sent while the leader's promise
     /// holds that nothing is committed.
     pub async fn snapshot(&self) -> Result<Arc<View>, ClientError> {
+        if let Some(known) = self.inner.snapshots.state.lock().latest().filter(|known| clock::now() < known.leased_until) {
+            metrics::counter!("quire_client_leased_snapshots_total").increment(1);
+            return Ok(known.view.clone());
+        }
+        self.ask_leader().await
+    }
+
+    /// A snapshot that comes from the leader, which has by then carried out all operations on locks from before this call.
+    pub async fn ask_leader(&self) -> Result<Arc<View>, ClientError> {
         let receiver = {
             let mut state = self.inner.snapshots.state.lock();
-            if let Some(known) = state.latest().filter(|known| clock::now() < known.leased_until) {
-                metrics::counter!("quire_client_leased_snapshots_total").increment(1);
-                return Ok(known.view.clone());
-            }
             let (sender, receiver) = oneshot::channel();
             state.waiting.push(sender);
-            if !state.running {
-                state.running = true;
-                quire_kit::threads::serve("snapshots", serve(self.inner.clone()));
-            }
+            state.run(&self.inner);
             receiver
         };
         let deadline = self.inner.deadlines.snapshot;
@@ -116,6 +134,12 @@ impl StorageClient {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.view.clone())
     }
 
+    /// Sets that have the rows of a table which were purged since a view; `None` when this client has not seen all changes since.
+    pub fn purged_since(&self, table: TableId, lsn: Lsn) -> Option<[RowSet; 2]> {
+        let state = self.inner.snapshots.state.lock();
+        (state.followed_since <= lsn).then(|| state.purged.get(&table).cloned().unwrap_or_default())
+    }
+
     /// Somebody here reads at this snapshot, or none that is older: what it needs is to stay. Storage nodes forget it after a minute.
     pub async fn hold_snapshots(&self, oldest: Lsn) {
         let Some(log_id) = self.log_id() else { return };
@@ -137,6 +161,16 @@ impl StorageClient {
     /// The log's id, if a snapshot has been taken.
     pub(crate) fn log_id(&self) -> Option<String> {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.log_id.clone())
+    }
+}
+
+/// Has a request sent for the operations on locks that wait, without waiting for its answer.
+pub(crate) fn ask_soon(inner: &Arc<Inner>) {
+    // A transaction may be dropped while the process ends.
+    if tokio::runtime::Handle::try_current().is_ok() {
+        let mut state = inner.snapshots.state.lock();
+        state.is_due = true;
+        state.run(inner);
     }
 }
 
@@ -167,7 +201,7 @@ async fn serve(inner: Arc<Inner>) {
         let callers = {
             let mut state = inner.snapshots.state.lock();
             state.waiting.retain(|caller| !caller.is_closed());
-            if state.waiting.is_empty() {
+            if !std::mem::take(&mut state.is_due) && state.waiting.is_empty() {
                 // under the same lock as the check, so that a caller either is seen here or starts a task
                 state.running = false;
                 running.ended = true;
@@ -186,30 +220,40 @@ async fn serve(inner: Arc<Inner>) {
 
 /// Asks for what changed and keeps the view that results.
 async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
+    // Every attempt carries the same operations. A leader that gets them twice ends their connection.
+    let locks = &inner.locks.next_message();
     let attempt = |node: Arc<Node>| async move {
         let (known, definitions) = {
             let state = inner.snapshots.state.lock();
             (state.known.clone(), state.definitions)
         };
-        let result = ask(&node, known.as_ref()).await.and_then(|answer| advance(inner, known, answer, definitions));
+        let result = ask(&node, known.as_ref(), locks.clone()).await.and_then(|mut answer| {
+            let answers = answer.locks.take();
+            Ok((advance(inner, known, answer, definitions)?, answers))
+        });
         if let Err(status) = &result {
             inner.snapshots.state.lock().trouble = Some(crate::error::reason(node.address(), status));
         }
         result
     };
     let deadline = inner.deadlines.snapshot;
-    match inner.leader.call(deadline, attempt).await {
-        Ok(view) => Ok(view),
+    let mut result = inner.leader.call(deadline, attempt).await;
+    if let Some(locks) = locks {
+        inner.locks.answered(locks.connection, result.as_mut().ok().and_then(|(view, answers)| Some((answers.take()?, view.lsn))));
+    }
+    match result {
+        Ok((view, _)) => Ok(view),
         Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
         Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
     }
 }
 
-async fn ask(node: &Node, known: Option<&Known>) -> Result<Answer, Status> {
+async fn ask(node: &Node, known: Option<&Known>, locks: Option<v1::LockOperations>) -> Result<Answer, Status> {
     let request = v1::SnapshotRequest {
         log_id: known.map(|k| k.log_id.clone()).unwrap_or_default(),
         known_lsn: known.map_or(0, |k| k.view.lsn.0),
         names_only: true,
+        locks,
     };
     let mut answer: Option<Answer> = None;
     let asked = clock::now();
@@ -223,10 +267,12 @@ async fn ask(node: &Node, known: Option<&Known>) -> Result<Answer, Status> {
             segments: vec![],
             // A little less: the leader's clock may run faster.
             leased_until: asked + Duration::from_micros(part.lease_us.into()) * 15 / 16,
+            locks: None,
         });
         if answer.log_id != part.log_id || answer.lsn.0 != part.lsn || answer.full != part.full {
             return Err(Status::data_loss("the parts of a snapshot disagree"));
         }
+        answer.locks = part.locks;
         answer.rows.extend(part.rows);
         answer.segments.extend(part.segments);
         for change in part.changes {
@@ -276,6 +322,19 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
         }
     };
     state.trouble = None;
+    if answer.full {
+        (state.purged, state.followed_since) = (HashMap::new(), answer.lsn);
+    }
+    for change in &answer.changes {
+        if let Change::RowsPurged { table, rows } = change {
+            let [newer, older] = state.purged.entry(*table).or_default();
+            if newer.words() > PURGED_WORDS_MAX {
+                *older = std::mem::take(newer);
+            }
+            newer.add(rows);
+        }
+    }
+    dropped.iter().for_each(|table| drop(state.purged.remove(table)));
     state.known = Some(Known { log_id: answer.log_id, view: view.clone(), definitions, leased_until: answer.leased_until });
     Ok(view)
 }

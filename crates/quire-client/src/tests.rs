@@ -31,6 +31,7 @@ fn commit(txn: u128) -> Commit {
         reads: vec![],
         needs: vec![],
         notifications: vec![],
+        lacks_locks: false,
     }
 }
 

@@ -46,6 +46,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Storage/Past", NODES),
     ("Pages/ReadPages", NODES),
     ("Pages/Upload", NODES),
+    ("Locks/Connect", NODES),
     ("Locks/Hold", NODES),
     ("Locks/List", NODES),
     ("Admin/Status", ALL),

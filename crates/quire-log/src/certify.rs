@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, Commit, DatabaseChange, FIRST_DATABASE, FIRST_ROLE, FunctionChange, Grant, KeyAssert, Outcome,
-    PUBLIC, RoleId, RowId, RowIds, SchemaId, TableDef, TableId, TableView, TableWrite, TriggerChange, TypeChange,
+    AccessChange, Catalog, CatalogChange, Commit, DatabaseChange, FIRST_DATABASE, FIRST_ROLE, FunctionChange, Grant, KeyAssert, Lsn,
+    Outcome, PUBLIC, RoleId, RowId, RowIds, SchemaId, TableDef, TableId, TableView, TableWrite, TriggerChange, TypeChange,
 };
 
 use crate::State;
@@ -14,7 +14,12 @@ use crate::window::{Key, claim, read_claim};
 impl State {
     /// `None` when nothing stands against the commit; otherwise what does.
     pub(crate) fn objection(&self, commit: &Commit) -> Option<Outcome> {
-        if commit.snapshot > self.view().lsn {
+        if commit.lacks_locks {
+            return Some(Outcome::LacksLocks);
+        }
+        let of_writes = commit.writes.iter().flat_map(|write| write.checked_at.lsns());
+        let of_reads = commit.reads.iter().flat_map(|read| read.checked_at.lsns());
+        if of_writes.chain(of_reads).fold(commit.snapshot, Lsn::max) > self.view().lsn {
             return Some(Outcome::FutureSnapshot);
         }
         let catalog = match self.catalog_after(commit) {
@@ -67,32 +72,41 @@ impl State {
     fn write_objection(&self, commit: &Commit, write: &TableWrite, catalog: &Catalog) -> Option<Outcome> {
         let table = write.table;
         match catalog.tables.get(&table) {
-            Some(def) if def.version == write.version => {}
+            Some(def) if def.accepts_writes_of(write.version) || write.only_references() && def.accepts_reads_of(write.version) => {}
             _ => return Some(Outcome::SchemaConflict { table }),
         }
         // A table that this commit creates has no past.
         let rows = self.view().tables.get(&table)?;
-        let lsns = self.table_lsns(table);
-        if write.truncate && lsns.write > commit.snapshot {
+        let is_written = self.table_lsns(table).write > write.checked_at.table.unwrap_or(commit.snapshot);
+        if write.truncate && is_written {
             return Some(Outcome::SchemaConflict { table });
         }
-        if let Some(row) = self.first_gone(table, rows, &write.deletes) {
-            return Some(Outcome::RowConflict { table, row });
-        }
-        if !write.deletes.is_empty() && commit.snapshot < lsns.purged {
-            return Some(Outcome::SnapshotTooOld);
-        }
-        if let Some(row) = write.deletes.iter().find(|row| **row >= rows.next_row_id) {
-            return Some(Outcome::Refused(format!("row {row} of table {table} does not exist")));
-        }
-        // Who had locked a row meant it to stay as it was, also with FOR SHARE.
-        if let Some(outcome) = self.lock_objection(commit.snapshot, table, &write.deletes, true) {
+        if let Some(outcome) = self.delete_objection(commit, write, rows) {
             return Some(outcome);
         }
-        if write.unwritten && lsns.write > commit.snapshot {
+        if write.unwritten && is_written {
             return Some(Outcome::KeyConflict { table, constraint: None });
         }
         self.key_objection(commit, write).or_else(|| self.key_read_objection(commit, write))
+    }
+
+    fn delete_objection(&self, commit: &Commit, write: &TableWrite, rows: &TableView) -> Option<Outcome> {
+        let (table, set) = (write.table, &write.deleted_set);
+        let of_set = || [Some(&rows.deleted), self.purged.of(table)].into_iter().flatten().filter_map(|gone| gone.first_common(set)).min();
+        if let Some(row) = self.first_gone(table, rows, &write.deletes).or_else(of_set) {
+            return Some(Outcome::RowConflict { table, row });
+        }
+        if write.deletes_rows() && commit.snapshot < self.table_lsns(table).purged {
+            return Some(Outcome::SnapshotTooOld);
+        }
+        if let Some(row) =
+            write.deletes.iter().copied().find(|row| *row >= rows.next_row_id).or_else(|| set.iter_from(rows.next_row_id).next())
+        {
+            return Some(Outcome::Refused(format!("row {row} of table {table} does not exist")));
+        }
+        // Who had locked a row meant it to stay as it was, also with FOR SHARE.
+        let checked = (commit.snapshot, &write.checked_at.deletes);
+        self.lock_objection(checked, table, &write.deletes, true).or_else(|| self.set_lock_objection(checked, table, set))
     }
 
     /// The first of ascending ids whose row was deleted, as far as is remembered: see [`crate::record::TableLsns::purged`] for the rest.
@@ -101,39 +115,47 @@ impl State {
     }
 
     fn key_objection(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
-        if write.keys.is_empty() && !write.all_keys {
-            return None;
-        }
-        let table = write.table;
-        let lsns = self.table_lsns(table);
-        if commit.snapshot < self.window.floor() {
+        let (table, at) = (write.table, &write.checked_at);
+        let all_keys = write.all_keys.then(|| at.all_keys.unwrap_or(commit.snapshot));
+        let keys = || with_lsns(&write.keys, &at.keys, commit.snapshot);
+        let oldest = keys().map(|(_, lsn)| lsn).chain(all_keys).min()?;
+        if oldest < self.window.floor() {
             return Some(Outcome::SnapshotTooOld);
         }
-        let unnamed = lsns.all_keys.max(lsns.all_key_reads) > commit.snapshot;
-        if unnamed || write.all_keys && lsns.insert.max(lsns.key_read) > commit.snapshot {
+        let lsns = self.table_lsns(table);
+        if lsns.all_keys.max(lsns.all_key_reads) > oldest || all_keys.is_some_and(|lsn| lsns.insert.max(lsns.key_read) > lsn) {
             return Some(Outcome::KeyConflict { table, constraint: None });
         }
-        let since = |key: Key| self.window.claimed_at(&key).is_some_and(|lsn| lsn > commit.snapshot);
-        let taken = |key: &&KeyAssert| since(claim(table, key)) || since(read_claim(table, key));
-        write.keys.iter().find(taken).map(|key| Outcome::KeyConflict { table, constraint: Some(key.constraint) })
+        let (key, _) = keys()
+            .find(|(key, lsn)| self.is_claimed_since(claim(table, key), *lsn) || self.is_claimed_since(read_claim(table, key), *lsn))?;
+        Some(Outcome::KeyConflict { table, constraint: Some(key.constraint) })
     }
 
-    /// Keys that the commit's foreign keys point at were there at its snapshot: they must be there still.
+    /// Keys that the commit's foreign keys point at were there when they were checked: they must be there still.
     fn key_read_objection(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
-        if write.key_reads.is_empty() && !write.all_key_reads {
-            return None;
-        }
-        let table = write.table;
-        let lsns = self.table_lsns(table);
-        if commit.snapshot < self.window.floor() {
+        let (table, at) = (write.table, &write.checked_at);
+        let all_keys = write.all_key_reads.then(|| at.all_key_reads.unwrap_or(commit.snapshot));
+        let keys = || with_lsns(&write.key_reads, &at.key_reads, commit.snapshot);
+        let oldest = keys().map(|(_, lsn)| lsn).chain(all_keys).min()?;
+        if oldest < self.window.floor() {
             return Some(Outcome::SnapshotTooOld);
         }
-        if lsns.all_keys > commit.snapshot || write.all_key_reads && lsns.write > commit.snapshot {
+        let lsns = self.table_lsns(table);
+        if lsns.all_keys > oldest || all_keys.is_some_and(|lsn| lsns.write > lsn) {
             return Some(Outcome::KeyConflict { table, constraint: None });
         }
-        let gone = |key: &&KeyAssert| self.window.claimed_at(&claim(table, key)).is_some_and(|lsn| lsn > commit.snapshot);
-        write.key_reads.iter().find(gone).map(|key| Outcome::KeyConflict { table, constraint: Some(key.constraint) })
+        let (key, _) = keys().find(|(key, lsn)| self.is_claimed_since(claim(table, key), *lsn))?;
+        Some(Outcome::KeyConflict { table, constraint: Some(key.constraint) })
     }
+
+    fn is_claimed_since(&self, key: Key, lsn: Lsn) -> bool {
+        self.window.claimed_at(&key).is_some_and(|claimed| claimed > lsn)
+    }
+}
+
+/// Each key with the LSN at which it was checked.
+fn with_lsns<'a>(keys: &'a [KeyAssert], lsns: &'a [Lsn], snapshot: Lsn) -> impl Iterator<Item = (&'a KeyAssert, Lsn)> {
+    keys.iter().zip(lsns.iter().copied().chain(std::iter::repeat(snapshot)))
 }
 
 /// What makes a write contradict itself.
@@ -149,8 +171,15 @@ fn malformed(write: &TableWrite) -> Option<Outcome> {
     if !write.deletes.is_sorted_by(|a, b| a < b) {
         return refuse(format!("table {table}: deleted rows are not ascending"));
     }
+    let at = &write.checked_at;
+    let has_lsns = |lsns: &[Lsn], keys: &[KeyAssert]| lsns.is_empty() || lsns.len() == keys.len();
+    if !has_lsns(&at.keys, &write.keys) || !has_lsns(&at.key_reads, &write.key_reads) || !at.deletes.listed.is_sorted_by(|a, b| a.0 < b.0) {
+        return refuse(format!("table {table}: the LSNs of its checks do not fit its keys or rows"));
+    }
     let in_segments: u64 = write.segments.iter().fold(0, |sum, s| sum.saturating_add(s.rows));
-    if !write.segment_deletes.is_sorted_by(|a, b| a < b) || write.segment_deletes.last().is_some_and(|last| *last >= in_segments) {
+    let is_beyond = write.segment_deletes.last().is_some_and(|last| *last >= in_segments)
+        || write.segment_deleted_set.iter_from(RowId(in_segments)).next().is_some();
+    if !write.segment_deletes.is_sorted_by(|a, b| a < b) || is_beyond {
         return refuse(format!("table {table}: deleted rows are not among those of its segments"));
     }
     let rows = write.segments.iter().try_fold(write.row_count, |sum, s| sum.checked_add(s.rows));

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use quire_types::{
-    AccessChange, AttributeDef, CatalogChange, ColumnDef, CommentTarget, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, FIRST_DATABASE,
-    IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, RangeOver, RightsTarget, RowSecurity, SchemaId, SqlType, TypeDef, TypeKind,
-    ViewOptions,
+    AccessChange, AttributeDef, CatalogChange, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA,
+    EarlierVersions, FIRST_DATABASE, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, RangeOver, RightsTarget, RowSecurity, SchemaId,
+    SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
 };
 
 /// What all nodes of a group have agreed to understand: it is raised, by an entry of the log, when every one of them can.
@@ -33,7 +33,8 @@ impl Level {
     pub const FIFTH: Level = Level(5);
     /// Columns of `regclass` and its kind. Materialized views that are known to be WITH NO DATA. Default privileges of one database.
     pub const SIXTH: Level = Level(6);
-    /// A leader sets the log's time back after a clock was ahead.
+    /// A leader sets the log's time back after a clock was ahead. Transactions take locks: a commit says when each part was checked, may
+    /// delete rows by a bitmap, and may name an earlier version of a table.
     pub const SEVENTH: Level = Level(7);
     /// The newest that this version knows.
     pub const NEWEST: Level = Level::SEVENTH;
@@ -45,7 +46,7 @@ impl Level {
                 let needs = if commit.needs.is_empty() { Level::FIRST } else { Level::SECOND };
                 let tells = if commit.notifications.is_empty() { needs } else { Level::FOURTH };
                 let needed = |change| Level::needed_by_change(change).max(Level::needed_by_place(change));
-                commit.catalog.iter().map(needed).fold(tells, Level::max)
+                if uses_locks(commit) { Level::SEVENTH } else { commit.catalog.iter().map(needed).fold(tells, Level::max) }
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
         }
@@ -67,6 +68,9 @@ impl Level {
 
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
+            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) if table.earlier != EarlierVersions::default() => {
+                Level::SEVENTH
+            }
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
                 let of_rows = if table.row_security == RowSecurity::default() { Level::FIRST } else { Level::THIRD };
                 let of_rows = if table.inheritance == Inheritance::default() { of_rows } else { Level::FIFTH };
@@ -167,6 +171,13 @@ impl Level {
             _ => Level::FIRST,
         }
     }
+}
+
+fn uses_locks(commit: &Commit) -> bool {
+    let of_write = |write: &TableWrite| {
+        write.checked_at.lsns().next().is_some() || !write.deleted_set.is_empty() || !write.segment_deleted_set.is_empty()
+    };
+    commit.lacks_locks || commit.writes.iter().any(of_write) || commit.reads.iter().any(|read| read.checked_at.lsns().next().is_some())
 }
 
 impl Default for Level {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quire_types::{Catalog, Commit, Lsn, Outcome, RowId, TableId, TableRead};
+use quire_types::{Catalog, Commit, Lsn, Outcome, RowId, RowSet, RowsCheckedAt, TableId, TableRead};
 
 use crate::State;
 
@@ -25,7 +25,7 @@ impl State {
             return (!catalog.tables.contains_key(&table)).then_some(Outcome::SchemaConflict { table });
         };
         match self.view().catalog.tables.get(&table) {
-            Some(def) if def.version == read.version => {}
+            Some(def) if def.accepts_reads_of(read.version) => {}
             _ => return Some(Outcome::SchemaConflict { table }),
         }
         if read.whole && self.table_lsns(table).write > snapshot {
@@ -45,8 +45,8 @@ impl State {
             return Some(Outcome::SnapshotTooOld);
         }
         self.absence_objection(snapshot, read)
-            .or_else(|| self.lock_objection(snapshot, table, &read.locked, true))
-            .or_else(|| self.lock_objection(snapshot, table, &read.shared, false))
+            .or_else(|| self.lock_objection((snapshot, &read.checked_at), table, &read.locked, true))
+            .or_else(|| self.lock_objection((snapshot, &read.checked_at), table, &read.shared, false))
     }
 
     /// Keys that were not there must not have been inserted since.
@@ -67,22 +67,52 @@ impl State {
         read.absent.iter().any(inserted).then_some(Outcome::ReadConflict { table })
     }
 
-    /// Rows that another commit has locked since: by anyone when `against_shared`, else FOR UPDATE.
-    pub(crate) fn lock_objection(&self, snapshot: Lsn, table: TableId, rows: &[RowId], against_shared: bool) -> Option<Outcome> {
-        if rows.is_empty() || self.table_lsns(table).locks <= snapshot {
-            return None;
-        }
-        if snapshot < self.locks.floor() {
+    /// Rows that another commit has locked since they were checked: in any mode when `against_shared`, else FOR UPDATE.
+    pub(crate) fn lock_objection(
+        &self,
+        (snapshot, checked_at): (Lsn, &RowsCheckedAt),
+        table: TableId,
+        rows: &[RowId],
+        against_shared: bool,
+    ) -> Option<Outcome> {
+        let last_locked = self.table_lsns(table).locks;
+        let checked = || rows.iter().map(|row| (*row, checked_at.of(*row).unwrap_or(snapshot))).filter(|(_, lsn)| *lsn < last_locked);
+        if checked().any(|(_, lsn)| lsn < self.locks.floor()) {
             return Some(Outcome::SnapshotTooOld);
         }
-        let since = |row: RowId, shared: bool| self.locks.claimed_at(&(table, row, shared)).is_some_and(|lsn| lsn > snapshot);
-        let row = rows.iter().find(|row| since(**row, false) || against_shared && since(**row, true))?;
-        Some(Outcome::RowConflict { table, row: *row })
+        let since = |row: RowId, lsn: Lsn, shared: bool| self.locks.claimed_at(&(table, row, shared)).is_some_and(|locked| locked > lsn);
+        let (row, _) = checked().find(|(row, lsn)| since(*row, *lsn, false) || against_shared && since(*row, *lsn, true))?;
+        Some(Outcome::RowConflict { table, row })
+    }
+
+    /// Likewise for the rows of a bitmap, which are far more than the locks that the log remembers.
+    pub(crate) fn set_lock_objection(
+        &self,
+        (snapshot, checked_at): (Lsn, &RowsCheckedAt),
+        table: TableId,
+        rows: &RowSet,
+    ) -> Option<Outcome> {
+        if rows.is_empty() {
+            return None;
+        }
+        let oldest = checked_at.lsns().fold(checked_at.others.unwrap_or(snapshot), Lsn::min);
+        if self.table_lsns(table).locks <= oldest {
+            return None;
+        }
+        if oldest < self.locks.floor() {
+            return Some(Outcome::SnapshotTooOld);
+        }
+        self.locks.claims().rev().take_while(|(lsn, _)| *lsn > oldest).find_map(|(lsn, locks)| {
+            let of_set = locks.iter().filter(|(of, row, _)| *of == table && rows.contains(*row));
+            let row = of_set.map(|(_, row, _)| *row).find(|row| checked_at.of(*row).unwrap_or(snapshot) < lsn)?;
+            Some(Outcome::RowConflict { table, row })
+        })
     }
 }
 
 /// What makes a read contradict itself.
 fn malformed(read: &TableRead) -> Option<Outcome> {
     let ascending = [&read.rows, &read.locked, &read.shared].iter().all(|rows| rows.is_sorted_by(|a, b| a < b));
-    (!ascending).then(|| Outcome::Refused(format!("table {}: rows that were read are not ascending", read.table)))
+    (!ascending || !read.checked_at.listed.is_sorted_by(|a, b| a.0 < b.0))
+        .then(|| Outcome::Refused(format!("table {}: rows that were read are not ascending", read.table)))
 }

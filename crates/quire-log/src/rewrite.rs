@@ -34,7 +34,7 @@ impl State {
         let mut records = vec![];
         if !dropped.is_empty() {
             changes.push(Change::RowsPurged { table, rows: dropped.clone() });
-            let forgotten = self.purged.remember(lsn, table, dropped.clone());
+            let forgotten = self.purged.remember(lsn, table, dropped.clone(), self.level);
             if forgotten.iter().all(|(at, _)| *at != lsn) {
                 records.push(Record::Purged { lsn, table, rows: dropped });
             }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quire_types::{
-    CatalogChange, Change, Commit, DeltaMeta, LogEntry, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId, TableRead, TableWrite, TxnId,
-    View,
+    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, LogEntry, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId, TableRead,
+    TableWrite, TxnId, View,
 };
 
 use crate::Level;
@@ -19,7 +19,7 @@ use crate::window::{Key, Lock, Window, claim, read_claim};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     /// By whose rules entries are decided. Written down by whoever has the log.
-    level: Level,
+    pub(crate) level: Level,
     pub(crate) view: View,
     lsns: BTreeMap<TableId, TableLsns>,
     pub(crate) window: Window<Key>,
@@ -84,7 +84,7 @@ impl State {
         state.window = loaded(floors.0, keys);
         state.locks = loaded(floors.1, locks);
         for (lsn, (table, rows)) in purged {
-            let forgotten = state.purged.remember(lsn, table, rows);
+            let forgotten = state.purged.remember(lsn, table, rows, Level::NEWEST);
             assert!(forgotten.is_empty(), "what was written down is remembered");
         }
         state.outcomes = Outcomes::starting_at(outcomes_end - outcomes.len() as u64);
@@ -95,7 +95,7 @@ impl State {
         state
     }
 
-    /// Entries from here on are decided by the rules of this level. All levels that there are decide alike.
+    /// Entries from here on are decided by the rules of this level.
     pub fn raise(&mut self, to: Level) {
         assert!(self.level <= to && to <= Level::NEWEST, "level {to} after {}: this version decides up to {}", self.level, Level::NEWEST);
         self.level = to;
@@ -231,6 +231,7 @@ impl State {
                 // Whoever planned a write before the truncation must plan it again.
                 let mut def = def.as_ref().clone();
                 def.version += 1;
+                def.earlier = EarlierVersions::default();
                 out.changes.push(Change::Catalog(CatalogChange::ReplaceTable(def)));
             }
         }
@@ -254,9 +255,10 @@ impl State {
         if next != rows.next_row_id {
             out.changes.push(Change::RowLimit { table, next });
         }
-        let mut deleted = write.deletes;
-        // Older rows have smaller ids: the list stays ascending.
-        deleted.extend(write.segment_deletes.into_iter().map(|position| RowId(first_of_segments.0 + position)));
+        let mut deleted = write.deleted_set;
+        deleted.extend(write.deletes);
+        let positions = write.segment_deletes.into_iter().chain(write.segment_deleted_set.iter().map(|position| position.0));
+        deleted.extend(positions.map(|position| RowId(first_of_segments.0 + position)));
         let deletes = !deleted.is_empty();
         if deletes {
             out.changes.push(Change::RowsDeleted { table, rows: deleted });

@@ -23,6 +23,7 @@ fn table(id: TableId, name: &str) -> TableDef {
         version: 1,
         columns: vec![ColumnDef { nullable: false, ..ColumnDef::new(ColumnId(1), "a", SqlType::Int8) }],
         next_column_id: ColumnId(2),
+        earlier: Default::default(),
         constraints: vec![ConstraintDef::new(format!("{name}_pkey"), ConstraintKind::PrimaryKey(vec![ColumnId(1)]))],
         clustering: vec![ColumnId(1)],
         row_security: Default::default(),
@@ -42,6 +43,7 @@ fn commit(txn: u128, snapshot: u64, catalog: Vec<CatalogChange>, writes: Vec<Tab
         reads: vec![],
         needs: vec![],
         notifications: vec![],
+        lacks_locks: false,
     })
 }
 

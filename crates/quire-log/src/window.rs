@@ -60,7 +60,7 @@ impl<K: Copy + Eq + Hash> Window<K> {
     }
 
     /// Claims in log order.
-    pub(crate) fn claims(&self) -> impl Iterator<Item = (Lsn, &[K])> {
+    pub(crate) fn claims(&self) -> impl DoubleEndedIterator<Item = (Lsn, &[K])> {
         self.order.iter().map(|(lsn, claims)| (*lsn, claims.as_slice()))
     }
 

@@ -255,6 +255,8 @@ impl From<&t::TableDef> for p::TableDef {
             next_column_id: table.next_column_id.0,
             constraints: table.constraints.iter().map(Into::into).collect(),
             clustering: ids(&table.clustering),
+            earlier_writes: table.earlier.writes,
+            earlier_reads: table.earlier.reads,
             row_security: policies::to_wire(&table.row_security),
             inheritance: inheritance::to_wire(&table.inheritance),
         }
@@ -274,6 +276,7 @@ impl TryFrom<p::TableDef> for t::TableDef {
             next_column_id: t::ColumnId(table.next_column_id),
             constraints: all(table.constraints)?,
             clustering: column_ids(table.clustering),
+            earlier: t::EarlierVersions { writes: table.earlier_writes, reads: table.earlier_reads },
             row_security: policies::from_wire(table.row_security)?,
             inheritance: inheritance::from_wire(table.inheritance)?,
             arrow: t::MadeSchemas::default(),
@@ -557,6 +560,9 @@ impl From<p::DeltaMeta> for t::DeltaMeta {
 
 // --- row sets -----------------------------------------------------------------------------------
 
+/// Rows in one bitmap: 256 MiB of bits. A few bytes of runs could stand for more rows than fit into memory.
+const SET_ROWS_MAX: u64 = 1 << 31;
+
 /// A set of row ids as one roaring bitmap; nothing for the empty set.
 pub fn encode_rows(rows: &t::RowSet) -> Bytes {
     if rows.is_empty() {
@@ -578,6 +584,9 @@ pub fn decode_rows(bytes: &[u8], field: &'static str) -> Result<t::RowSet> {
         return Ok(t::RowSet::default());
     }
     let set = RoaringTreemap::deserialize_from(bytes).map_err(|_| Malformed(field))?;
+    if set.len() > SET_ROWS_MAX {
+        return Err(Malformed(field));
+    }
     Ok(set.iter().map(t::RowId).collect())
 }
 
@@ -599,6 +608,14 @@ impl From<&t::TableWrite> for p::TableWrite {
             key_reads: write.key_reads.iter().map(|k| p::KeyAssert { constraint: k.constraint, hash: k.hash }).collect(),
             all_key_reads: write.all_key_reads,
             unwritten: write.unwritten,
+            deleted_set: encode_rows(&write.deleted_set),
+            segment_deleted_set: encode_rows(&write.segment_deleted_set),
+            keys_checked_at: write.checked_at.keys.iter().map(|lsn| lsn.0).collect(),
+            key_reads_checked_at: write.checked_at.key_reads.iter().map(|lsn| lsn.0).collect(),
+            all_keys_checked_at: write.checked_at.all_keys.map(|lsn| lsn.0),
+            all_key_reads_checked_at: write.checked_at.all_key_reads.map(|lsn| lsn.0),
+            table_checked_at: write.checked_at.table.map(|lsn| lsn.0),
+            deletes_checked_at: lock::checked_to_wire(&write.checked_at.deletes),
         }
     }
 }
@@ -621,6 +638,16 @@ impl TryFrom<p::TableWrite> for t::TableWrite {
             key_reads: write.key_reads.into_iter().map(|k| t::KeyAssert { constraint: k.constraint, hash: k.hash }).collect(),
             all_key_reads: write.all_key_reads,
             unwritten: write.unwritten,
+            deleted_set: decode_rows(&write.deleted_set, "write.deleted_set")?,
+            segment_deleted_set: decode_rows(&write.segment_deleted_set, "write.segment_deleted_set")?,
+            checked_at: t::WriteCheckedAt {
+                keys: write.keys_checked_at.into_iter().map(t::Lsn).collect(),
+                key_reads: write.key_reads_checked_at.into_iter().map(t::Lsn).collect(),
+                all_keys: write.all_keys_checked_at.map(t::Lsn),
+                all_key_reads: write.all_key_reads_checked_at.map(t::Lsn),
+                table: write.table_checked_at.map(t::Lsn),
+                deletes: lock::checked_from_wire(write.deletes_checked_at)?,
+            },
         })
     }
 }
@@ -640,14 +667,17 @@ impl From<&t::TableRead> for p::TableRead {
             absent: key_asserts(&read.absent),
             locked: ids(&read.locked),
             shared: ids(&read.shared),
+            checked_at: lock::checked_to_wire(&read.checked_at),
         }
     }
 }
 
-impl From<p::TableRead> for t::TableRead {
-    fn from(read: p::TableRead) -> Self {
+impl TryFrom<p::TableRead> for t::TableRead {
+    type Error = Malformed;
+
+    fn try_from(read: p::TableRead) -> Result<Self> {
         let rows = |ids: Vec<u64>| ids.into_iter().map(t::RowId).collect();
-        t::TableRead {
+        Ok(t::TableRead {
             table: t::TableId(read.table),
             version: read.version,
             whole: read.whole,
@@ -655,7 +685,8 @@ impl From<p::TableRead> for t::TableRead {
             absent: read.absent.into_iter().map(|k| t::KeyAssert { constraint: k.constraint, hash: k.hash }).collect(),
             locked: rows(read.locked),
             shared: rows(read.shared),
-        }
+            checked_at: lock::checked_from_wire(read.checked_at)?,
+        })
     }
 }
 
@@ -675,6 +706,7 @@ impl From<&t::Commit> for p::Commit {
             reads: commit.reads.iter().map(Into::into).collect(),
             needs: commit.needs.iter().map(Into::into).collect(),
             notifications: commit.notifications.iter().map(Into::into).collect(),
+            lacks_locks: commit.lacks_locks,
         }
     }
 }
@@ -695,9 +727,10 @@ impl TryFrom<p::Commit> for t::Commit {
             isolation,
             catalog: all(commit.catalog)?,
             writes: all(commit.writes)?,
-            reads: commit.reads.into_iter().map(Into::into).collect(),
+            reads: all(commit.reads)?,
             needs: all(commit.needs)?,
             notifications: commit.notifications.into_iter().map(Into::into).collect(),
+            lacks_locks: commit.lacks_locks,
         })
     }
 }
@@ -790,6 +823,7 @@ impl From<&t::Outcome> for p::Outcome {
             t::Outcome::Refused(why) => Outcome::Refused(why.clone()),
             t::Outcome::Stale => Outcome::Stale(true),
             t::Outcome::Denied(why) => Outcome::Denied(why.clone()),
+            t::Outcome::LacksLocks => Outcome::LacksLocks(true),
         };
         p::Outcome { outcome: Some(outcome) }
     }
@@ -812,6 +846,7 @@ impl TryFrom<p::Outcome> for t::Outcome {
             Outcome::Refused(why) => t::Outcome::Refused(why),
             Outcome::Stale(_) => t::Outcome::Stale,
             Outcome::Denied(why) => t::Outcome::Denied(why),
+            Outcome::LacksLocks(_) => t::Outcome::LacksLocks,
         })
     }
 }
@@ -826,9 +861,7 @@ impl From<&t::Change> for p::Change {
             t::Change::DeltaSealed { table, first, end } => Change::DeltaSealed(DeltaRange { table: table.0, first: first.0, end: end.0 }),
             t::Change::SegmentAdded(segment) => Change::SegmentAdded(segment.as_ref().into()),
             t::Change::SegmentRemoved { table, segment } => Change::SegmentRemoved(SegmentRemoved { table: table.0, segment: segment.0 }),
-            t::Change::RowsDeleted { table, rows } => {
-                Change::RowsDeleted(RowsDeleted { table: table.0, rows: bitmap_bytes(rows.iter().copied()) })
-            }
+            t::Change::RowsDeleted { table, rows } => Change::RowsDeleted(RowsDeleted { table: table.0, rows: bitmap_bytes(rows.iter()) }),
             t::Change::RowsPurged { table, rows } => Change::RowsPurged(RowsDeleted { table: table.0, rows: encode_rows(rows) }),
             t::Change::RowLimit { table, next } => Change::RowLimit(RowLimit { table: table.0, next: next.0 }),
         };
@@ -855,8 +888,7 @@ impl TryFrom<p::Change> for t::Change {
                 t::Change::SegmentRemoved { table: t::TableId(removed.table), segment: t::SegmentId(removed.segment) }
             }
             Change::RowsDeleted(deleted) => {
-                let set = RoaringTreemap::deserialize_from(deleted.rows.as_ref()).map_err(|_| Malformed("rows_deleted.rows"))?;
-                t::Change::RowsDeleted { table: t::TableId(deleted.table), rows: set.iter().map(t::RowId).collect() }
+                t::Change::RowsDeleted { table: t::TableId(deleted.table), rows: decode_rows(&deleted.rows, "rows_deleted.rows")? }
             }
             Change::RowsPurged(purged) => {
                 t::Change::RowsPurged { table: t::TableId(purged.table), rows: decode_rows(&purged.rows, "rows_purged.rows")? }
@@ -902,6 +934,7 @@ mod database;
 mod function;
 mod index_form;
 mod inheritance;
+mod lock;
 mod policies;
 mod sequence;
 mod trigger;

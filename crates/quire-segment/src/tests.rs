@@ -30,6 +30,7 @@ fn table(types: &[SqlType]) -> TableDef {
         version: 1,
         columns: columns.collect(),
         next_column_id: ColumnId(99),
+        earlier: Default::default(),
         constraints: vec![],
         clustering: vec![ColumnId(10)],
         row_security: Default::default(),

@@ -1,408 +1,469 @@
-//! The table of advisory locks: which session has which, and who waits.
+//! The leader's table of locks: who holds which lock, and who waits. Advisory, table and row locks share one graph of waits.
 //!
-//! Pure: it says whose turn has come, and somebody else tells them. Nothing of it is in the log; it is as old as the leader's lead.
+//! The table is pure: it collects [`Event`]s, and the service delivers them. Nothing of it is in the log, so a new leader begins with an
+//! empty table. Locks only order transactions; the log certifies every commit as if there were none.
+//!
+//! A compute node may hold a table in the mode [`LockMode::Cached`], and then grants the weak modes by itself. A request that this mode
+//! keeps waiting revokes it, and the node answers with the locks that it has granted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Locks that one session may have or wait for: some megabytes of the leader's memory.
-const LOCKS_MAX: usize = 10_000;
+use quire_types::{LockMode, LockName, RowSet, TableId};
 
-/// A stream's number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SessionId(pub(crate) u64);
+mod deadlock;
+mod queue;
+#[cfg(test)]
+mod tests;
 
-/// What a lock is called. A pair of ints is never equal to a bigint.
+use queue::{Hold, Lock, Wait};
+
+/// Advisory locks that one session may hold: some megabytes of the leader's memory.
+const ADVISORY_LOCKS_MAX: usize = 10_000;
+/// Locks that one transaction may hold: about 150 MB. Compute nodes lock rows by bitmaps long before that, except with SKIP LOCKED.
+const LOCKS_MAX: usize = 1 << 19;
+
+/// A compute node's connection, or a session's stream for advisory locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
-    pub(crate) database: u32,
-    pub(crate) key: i64,
-    pub(crate) is_pair: bool,
+pub(crate) struct ClientId(pub(crate) u64);
+
+/// Who holds locks: a transaction of a client, by the client's number for it. Number 0 is the client itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OwnerId {
+    pub(crate) client: ClientId,
+    pub(crate) number: u64,
 }
 
-/// Whether others may have the lock too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    Shared,
-    Exclusive,
+impl ClientId {
+    pub(crate) fn itself(self) -> OwnerId {
+        OwnerId { client: self, number: 0 }
+    }
 }
 
-/// A request, by the number that its session gave it.
+/// The SQL session of an owner. A session waits for one lock at a time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Session {
+    pub(crate) id: u64,
+    /// What the session's client knows it by.
+    pub(crate) pid: i32,
+}
+
+/// A request, by the number that its client gave it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
-    pub(crate) session: SessionId,
+    pub(crate) owner: OwnerId,
     pub(crate) request: u64,
+    /// The owner can release all locks from a mark on.
+    pub(crate) mark: u64,
+}
+
+/// What a request does about a lock that is not free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Policy {
+    Wait,
+    /// The request waits only until cached locks are surrendered.
+    NoWait,
+    /// The request waits for the present holders alone, holds up nobody, and takes nothing.
+    Outwait,
 }
 
 /// What a request for a lock is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Granted,
-    /// Its turn will come, unless it is given up.
+    /// An event will end the wait, unless the owner gives up.
     Waits,
-    /// It would have to wait, and does not want to.
     Busy,
-    /// The session has as many as it may have.
+    /// The owner and one that waits already each hold what the other asks for.
+    Deadlock,
+    /// The owner has as many locks as it may have.
     Full,
+}
+
+/// What a client has to be told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    Granted(Asked),
+    Busy(Asked),
+    /// The waits of the cycle, beginning with the victim's.
+    Deadlock(Asked, Vec<Listed>),
+    Revoke(ClientId, TableId),
+}
+
+/// A lock that an owner holds or waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Listed {
+    pub(crate) name: LockName,
+    pub(crate) mode: LockMode,
+    pub(crate) owner: OwnerId,
+    pub(crate) pid: i32,
+    /// `None` when the lock is granted; else the pids of the sessions in the way.
+    pub(crate) blockers: Option<Vec<i32>>,
 }
 
 /// All locks of all sessions.
 #[derive(Debug, Default)]
 pub(crate) struct LockTable {
-    locks: BTreeMap<Key, Lock>,
-    sessions: BTreeMap<SessionId, Session>,
-    /// Counts those that had to wait.
-    last_wait: u64,
-}
-
-/// A lock that somebody has.
-#[derive(Debug, Default)]
-struct Lock {
-    holders: BTreeMap<SessionId, Times>,
-    /// In the order in which they came.
-    waits: Vec<Wait>,
-}
-
-/// How often a session has taken a lock and not given it back. It has it for as long as one of these is above 0.
-#[derive(Clone, Copy, Debug, Default)]
-struct Times {
-    shared: u64,
-    exclusive: u64,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Wait {
-    asked: Asked,
-    mode: Mode,
-    /// Later ones have higher numbers, whatever they wait for.
-    number: u64,
+    locks: BTreeMap<LockName, Lock>,
+    owners: BTreeMap<OwnerId, Owner>,
+    /// The owner by which each waiting session waits.
+    waiting: BTreeMap<u64, OwnerId>,
+    /// The rows of each [`LockName::RowSet`], and the mode in which they are locked.
+    sets: BTreeMap<(TableId, u64), (LockMode, RowSet)>,
+    /// Counts grants, waits and sets.
+    clock: u64,
+    events: Vec<Event>,
 }
 
 #[derive(Debug, Default)]
-struct Session {
-    /// What it has or waits for.
-    keys: BTreeSet<Key>,
-    /// What it waits for.
-    waits_for: Option<Key>,
-    /// The last request that was granted. Its session may have given it up before it heard of it.
-    granted: Option<(u64, Key, Mode)>,
-}
-
-impl Times {
-    fn of(&mut self, mode: Mode) -> &mut u64 {
-        match mode {
-            Mode::Shared => &mut self.shared,
-            Mode::Exclusive => &mut self.exclusive,
-        }
-    }
-
-    fn mode(self) -> Mode {
-        if self.exclusive > 0 { Mode::Exclusive } else { Mode::Shared }
-    }
-}
-
-impl Lock {
-    /// Whom a session would have to wait for, with those ahead of it. One that has the lock already waits for nobody but others that have it:
-    /// those ahead wait for itself.
-    fn in_the_way<'a>(&'a self, session: SessionId, mode: Mode, ahead: &'a [Wait]) -> impl Iterator<Item = SessionId> + 'a {
-        let excludes = move |other: Mode| mode == Mode::Exclusive || other == Mode::Exclusive;
-        let ahead: &[Wait] = if self.holders.contains_key(&session) { &[] } else { ahead };
-        let holders = self.holders.iter().filter(move |(_, times)| excludes(times.mode())).map(|(holder, _)| *holder);
-        let ahead = ahead.iter().filter(move |wait| excludes(wait.mode)).map(|wait| wait.asked.session);
-        holders.chain(ahead).filter(move |other| *other != session)
-    }
-
-    fn is_free_for(&self, session: SessionId, mode: Mode, ahead: &[Wait]) -> bool {
-        self.in_the_way(session, mode, ahead).next().is_none()
-    }
-
-    fn grant(&mut self, session: SessionId, mode: Mode) {
-        *self.holders.entry(session).or_default().of(mode) += 1;
-    }
-
-    /// Grants the lock to those that wait and can have it now.
-    fn grant_waiting(&mut self) -> Vec<Wait> {
-        let mut granted = vec![];
-        let mut at = 0;
-        while let Some(wait) = self.waits.get(at).copied() {
-            if self.is_free_for(wait.asked.session, wait.mode, &self.waits[..at]) {
-                self.waits.remove(at);
-                self.grant(wait.asked.session, wait.mode);
-                granted.push(wait);
-            } else {
-                at += 1;
-            }
-        }
-        granted
-    }
+struct Owner {
+    session: Session,
+    holds: BTreeSet<(u64, LockName, LockMode)>,
+    waits_for: Option<LockName>,
+    /// Its commits that are under way. Its locks stay until the log has decided them.
+    commits: u32,
+    /// It ends when the last of those commits is decided.
+    has_ended: bool,
 }
 
 impl LockTable {
-    /// A session wants a lock. It asks for one after the other.
-    pub(crate) fn ask(&mut self, asked: Asked, key: Key, mode: Mode, waits: bool) -> Answer {
-        let session = self.sessions.entry(asked.session).or_default();
-        assert!(session.waits_for.is_none(), "a session that waits asks for nothing");
-        if session.keys.len() >= LOCKS_MAX && !session.keys.contains(&key) {
-            return Answer::Full;
+    /// What has happened since the last call.
+    pub(crate) fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// Makes an owner known, or says again whose it is.
+    pub(crate) fn introduce(&mut self, owner: OwnerId, session: Session) {
+        if !self.waits(owner) {
+            self.owners.entry(owner).or_default().session = session;
         }
-        let lock = self.locks.entry(key).or_default();
-        if lock.is_free_for(asked.session, mode, &lock.waits) {
-            lock.grant(asked.session, mode);
-            session.keys.insert(key);
-            session.granted = Some((asked.request, key, mode));
+    }
+
+    pub(crate) fn knows(&self, owner: OwnerId) -> bool {
+        self.owners.contains_key(&owner)
+    }
+
+    pub(crate) fn waits(&self, owner: OwnerId) -> bool {
+        self.owners.get(&owner).is_some_and(|owner| owner.waits_for.is_some())
+    }
+
+    /// Asks for a lock. A wait that the owner has not given up ends first.
+    pub(crate) fn ask(&mut self, asked: Asked, name: LockName, mode: LockMode, policy: Policy) -> Answer {
+        self.give_up(asked.owner);
+        let is_advisory = matches!(name, LockName::Advisory { .. });
+        let owner = self.owners.entry(asked.owner).or_default();
+        let lock = self.locks.get(&name);
+        // An advisory lock that is taken twice is given back twice.
+        if !is_advisory && policy != Policy::Outwait && lock.is_some_and(|lock| lock.modes_of(asked.owner).any(|held| held == mode)) {
             return Answer::Granted;
         }
-        if !waits {
+        let is_new = lock.is_none_or(|lock| lock.modes_of(asked.owner).next().is_none());
+        if is_new && owner.holds.len() >= if is_advisory { ADVISORY_LOCKS_MAX } else { LOCKS_MAX } {
+            return Answer::Full;
+        }
+        self.clock += 1;
+        let wait = Wait { asked, mode, policy, since: self.clock };
+        let place = lock.map_or(0, |lock| lock.place_for(name, &wait));
+        let Some(lock) = lock.filter(|lock| lock.blockers(name, &wait, place).next().is_some()) else {
+            self.grant(name, &wait);
+            return Answer::Granted;
+        };
+        if policy == Policy::NoWait && lock.blockers(name, &wait, place).any(|blocker| !blocker.is_cached) {
             return Answer::Busy;
         }
-        self.last_wait += 1;
-        lock.waits.push(Wait { asked, mode, number: self.last_wait });
-        session.keys.insert(key);
-        session.waits_for = Some(key);
+        if lock.is_mutual(&wait, place) {
+            return Answer::Deadlock;
+        }
+        owner.waits_for = Some(name);
+        self.waiting.insert(owner.session.id, asked.owner);
+        self.locks.entry(name).or_default().waits.insert(place, wait);
+        if mode.waits_for(LockMode::Cached) {
+            self.revoke(name);
+        }
         Answer::Waits
     }
 
-    /// For each lock who has it, once for each mode, and then who waits for it: these with `false`.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (Key, Mode, SessionId, bool)> {
-        self.locks.iter().flat_map(|(key, lock)| {
-            let held = lock.holders.iter().flat_map(|(session, times)| {
-                let modes = [(Mode::Shared, times.shared), (Mode::Exclusive, times.exclusive)];
-                modes.into_iter().filter(|(_, times)| *times > 0).map(|(mode, _)| (*key, mode, *session, true))
-            });
-            held.chain(lock.waits.iter().map(|wait| (*key, wait.mode, wait.asked.session, false)))
-        })
-    }
-
-    /// Whether a session waits.
-    pub(crate) fn waits(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|session| session.waits_for.is_some())
-    }
-
-    /// A session gives back what it has taken once. Nothing happens when it has not. Those whose turn has come.
-    #[must_use]
-    pub(crate) fn give_back(&mut self, session: SessionId, key: Key, mode: Mode) -> Vec<Asked> {
-        let Some(lock) = self.locks.get_mut(&key) else { return vec![] };
-        let Some(times) = lock.holders.get_mut(&session) else { return vec![] };
-        let taken = times.of(mode);
-        *taken = taken.saturating_sub(1);
-        if times.shared == 0 && times.exclusive == 0 {
-            lock.holders.remove(&session);
+    fn grant(&mut self, name: LockName, wait: &Wait) {
+        if wait.policy != Policy::Outwait {
+            self.clock += 1;
+            self.hold(name, Hold { owner: wait.asked.owner, mode: wait.mode, mark: wait.asked.mark, since: self.clock, is_revoked: false });
         }
-        self.settle(key, session)
     }
 
-    /// A session does not wait for the answer to a request any more: what it took is given back. Those whose turn has come.
-    #[must_use]
-    pub(crate) fn give_up(&mut self, asked: Asked) -> Vec<Asked> {
-        let Some(session) = self.sessions.get_mut(&asked.session) else { return vec![] };
-        if let Some((_, key, mode)) = session.granted.take_if(|(request, ..)| *request == asked.request) {
-            return self.give_back(asked.session, key, mode);
+    fn hold(&mut self, name: LockName, hold: Hold) {
+        if self.owners.entry(hold.owner).or_default().holds.insert((hold.mark, name, hold.mode)) {
+            self.locks.entry(name).or_default().holds.push(hold);
         }
-        let Some(key) = session.waits_for else { return vec![] };
-        let Some(lock) = self.locks.get_mut(&key) else { return vec![] };
-        let before = lock.waits.len();
-        lock.waits.retain(|wait| wait.asked != asked);
-        if lock.waits.len() == before {
-            return vec![];
-        }
-        session.waits_for = None;
-        self.settle(key, asked.session)
     }
 
-    /// A session is over. Those whose turn has come.
-    #[must_use]
-    pub(crate) fn close(&mut self, session: SessionId) -> Vec<Asked> {
-        let mut granted = vec![];
-        for key in self.sessions.remove(&session).unwrap_or_default().keys {
-            if let Some(lock) = self.locks.get_mut(&key) {
-                lock.holders.remove(&session);
-                lock.waits.retain(|wait| wait.asked.session != session);
+    /// The owner does not wait any more.
+    pub(crate) fn give_up(&mut self, owner: OwnerId) {
+        if let Some(name) = self.stop_waiting(owner) {
+            self.settle(name);
+        }
+    }
+
+    /// Takes an owner out of its queue, and says of which lock that is.
+    fn stop_waiting(&mut self, id: OwnerId) -> Option<LockName> {
+        let owner = self.owners.get_mut(&id)?;
+        let name = owner.waits_for.take()?;
+        if self.waiting.get(&owner.session.id) == Some(&id) {
+            self.waiting.remove(&owner.session.id);
+        }
+        self.locks.get_mut(&name)?.waits.retain(|wait| wait.asked.owner != id);
+        Some(name)
+    }
+
+    pub(crate) fn is_queued(&self, asked: Asked) -> bool {
+        self.place(asked).is_some()
+    }
+
+    /// The request's time is over: from now on it waits as with NOWAIT.
+    pub(crate) fn lose_patience(&mut self, asked: Asked) {
+        let Some((name, place)) = self.place(asked) else { return };
+        let Some(lock) = self.locks.get_mut(&name) else { return };
+        if lock.waits[place].policy == Policy::Outwait {
+            self.give_up(asked.owner);
+            self.events.push(Event::Busy(asked));
+        } else {
+            lock.waits[place].policy = Policy::NoWait;
+            self.settle(name);
+        }
+    }
+
+    /// The lock that a request waits for, and its place in the queue.
+    fn place(&self, asked: Asked) -> Option<(LockName, usize)> {
+        let name = self.owners.get(&asked.owner)?.waits_for?;
+        Some((name, self.locks.get(&name)?.waits.iter().position(|wait| wait.asked == asked)?))
+    }
+
+    /// Releases a lock once. Nothing happens when the owner does not hold it.
+    pub(crate) fn release(&mut self, owner: OwnerId, name: LockName, mode: LockMode) {
+        let found = self.locks.get(&name).and_then(|lock| lock.holds.iter().rfind(|hold| hold.owner == owner && hold.mode == mode));
+        if let (Some(hold), Some(known)) = (found, self.owners.get_mut(&owner)) {
+            let held = (hold.mark, name, mode);
+            known.holds.remove(&held);
+            self.remove_hold(owner, held);
+        }
+    }
+
+    /// Releases the locks that an owner has taken with this mark or a later one.
+    pub(crate) fn release_since(&mut self, owner: OwnerId, mark: u64) {
+        self.give_up(owner);
+        while let Some(known) = self.owners.get_mut(&owner)
+            && let Some(held) = known.holds.last().copied().filter(|(taken_at, ..)| *taken_at >= mark)
+        {
+            known.holds.pop_last();
+            self.remove_hold(owner, held);
+        }
+    }
+
+    fn remove_hold(&mut self, owner: OwnerId, (mark, name, mode): (u64, LockName, LockMode)) {
+        if let Some(lock) = self.locks.get_mut(&name) {
+            lock.holds.retain(|hold| (hold.owner, hold.mark, hold.mode) != (owner, mark, mode));
+        }
+        if let LockName::RowSet(table, number) = name {
+            self.sets.remove(&(table, number));
+        }
+        self.settle(name);
+    }
+
+    /// Ends an owner, as soon as no commit of it is under way.
+    pub(crate) fn end(&mut self, owner: OwnerId) {
+        match self.owners.get_mut(&owner) {
+            Some(known) if known.commits > 0 => known.has_ended = true,
+            Some(_) => {
+                self.release_since(owner, 0);
+                self.owners.remove(&owner);
             }
-            granted.extend(self.settle(key, session));
+            None => {}
         }
-        granted
     }
 
-    /// After `left` has let go of a lock, or of its place in the queue.
-    fn settle(&mut self, key: Key, left: SessionId) -> Vec<Asked> {
-        let Some(lock) = self.locks.get_mut(&key) else { return vec![] };
-        let granted = lock.grant_waiting();
-        for wait in &granted {
-            if let Some(session) = self.sessions.get_mut(&wait.asked.session) {
-                session.waits_for = None;
-                session.granted = Some((wait.asked.request, key, wait.mode));
+    /// Ends all owners of a client.
+    pub(crate) fn close(&mut self, client: ClientId) {
+        let owners: Vec<OwnerId> = self.owners_of(client).map(|(id, _)| *id).collect();
+        owners.iter().for_each(|owner| self.give_up(*owner));
+        owners.into_iter().for_each(|owner| self.end(owner));
+    }
+
+    fn owners_of(&self, client: ClientId) -> impl Iterator<Item = (&OwnerId, &Owner)> {
+        self.owners.range(client.itself()..=OwnerId { client, number: u64::MAX })
+    }
+
+    /// Whether others may have to wait for a compute node: its transactions hold locks, or it owes a surrender.
+    pub(crate) fn depends_on(&self, client: ClientId) -> bool {
+        let is_revoked = |name: &LockName| {
+            self.locks.get(name).is_some_and(|lock| lock.holds.iter().any(|hold| hold.owner == client.itself() && hold.is_revoked))
+        };
+        self.owners_of(client).any(|(id, owner)| id.number != 0 || owner.holds.iter().any(|(_, name, _)| is_revoked(name)))
+    }
+
+    /// Ends the waits for a lock that can end now.
+    fn settle(&mut self, name: LockName) {
+        let mut place = 0;
+        while let Some(lock) = self.locks.get(&name)
+            && let Some(wait) = lock.waits.get(place).copied()
+        {
+            let blockers = || lock.blockers(name, &wait, place);
+            if blockers().next().is_none() {
+                self.stop_waiting(wait.asked.owner);
+                self.grant(name, &wait);
+                self.events.push(Event::Granted(wait.asked));
+            } else if wait.policy == Policy::NoWait && blockers().any(|blocker| !blocker.is_cached) {
+                self.stop_waiting(wait.asked.owner);
+                self.events.push(Event::Busy(wait.asked));
+            } else {
+                place += 1;
             }
         }
-        let is_left = !lock.holders.contains_key(&left) && lock.waits.iter().all(|wait| wait.asked.session != left);
-        if let Some(session) = self.sessions.get_mut(&left).filter(|_| is_left) {
-            session.keys.remove(&key);
+        if self.locks.get(&name).is_some_and(|lock| lock.holds.is_empty() && lock.waits.is_empty()) {
+            self.locks.remove(&name);
         }
-        if lock.holders.is_empty() && lock.waits.is_empty() {
-            self.locks.remove(&key);
-        }
-        granted.into_iter().map(|wait| wait.asked).collect()
     }
 
-    /// Whether a request waits for its own session, by way of others that began to wait before it. So of those in a circle, one finds it: the
-    /// one that closed it.
-    pub(crate) fn closes_circle(&self, asked: Asked) -> bool {
-        let Some((_, _, last)) = self.place(asked.session).filter(|(.., wait)| wait.asked == asked) else { return false };
-        let mut seen = BTreeSet::new();
-        let mut open = vec![asked.session];
-        while let Some(session) = open.pop() {
-            let Some((lock, at, wait)) = self.place(session).filter(|(.., wait)| wait.number <= last.number) else { continue };
-            for other in lock.in_the_way(session, wait.mode, &lock.waits[..at]) {
-                if other == asked.session {
-                    return true;
-                }
-                if seen.insert(other) {
-                    open.push(other);
-                }
+    /// For each lock who holds it, and then who waits. Rows and keys are listed only while somebody waits for them.
+    pub(crate) fn list(&self) -> Vec<Listed> {
+        let mut all = vec![];
+        for (name, lock) in &self.locks {
+            if lock.waits.is_empty() && !matches!(name, LockName::Table(_) | LockName::Advisory { .. }) {
+                continue;
+            }
+            let held: BTreeSet<_> =
+                lock.holds.iter().filter(|hold| hold.mode != LockMode::Cached).map(|hold| (hold.owner, hold.mode)).collect();
+            all.extend(held.into_iter().map(|(owner, mode)| Listed {
+                name: *name,
+                mode,
+                owner,
+                pid: self.session(owner).pid,
+                blockers: None,
+            }));
+            for (place, wait) in lock.waits.iter().enumerate() {
+                let blockers = lock.blockers(*name, wait, place).filter(|blocker| !blocker.is_cached);
+                let pids: BTreeSet<i32> = blockers.map(|blocker| self.session(blocker.owner).pid).collect();
+                all.push(self.listed_wait(*name, wait, pids.into_iter().collect()));
             }
         }
-        false
+        all
     }
 
-    /// Where a session waits, if it does.
-    fn place(&self, session: SessionId) -> Option<(&Lock, usize, Wait)> {
-        let lock = self.locks.get(&self.sessions.get(&session)?.waits_for?)?;
-        let at = lock.waits.iter().position(|wait| wait.asked.session == session)?;
-        Some((lock, at, lock.waits[at]))
+    fn listed_wait(&self, name: LockName, wait: &Wait, blockers: Vec<i32>) -> Listed {
+        let owner = wait.asked.owner;
+        Listed { name, mode: wait.mode, owner, pid: self.session(owner).pid, blockers: Some(blockers) }
+    }
+
+    fn session(&self, owner: OwnerId) -> Session {
+        self.owners.get(&owner).map(|owner| owner.session).unwrap_or_default()
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use Answer::{Busy, Full, Granted, Waits};
-    use Mode::{Exclusive, Shared};
-
-    use super::*;
-
-    fn key(key: i64) -> Key {
-        Key { database: 0, key, is_pair: false }
-    }
-
-    /// A session's only request, or its latest: tests number them by lock.
-    fn asked(session: u64, lock: i64) -> Asked {
-        Asked { session: SessionId(session), request: lock as u64 }
-    }
-
-    fn take(table: &mut LockTable, session: u64, lock: i64, mode: Mode) -> Answer {
-        table.ask(asked(session, lock), key(lock), mode, true)
-    }
-
-    fn attempt(table: &mut LockTable, session: u64, lock: i64, mode: Mode) -> Answer {
-        table.ask(asked(session, lock), key(lock), mode, false)
-    }
-
-    fn is_empty(table: &LockTable) -> bool {
-        table.locks.is_empty() && table.sessions.values().all(|session| session.keys.is_empty() && session.waits_for.is_none())
-    }
-
-    #[test]
-    fn one_has_it_and_the_others_get_it_in_the_order_in_which_they_came() {
-        let mut table = LockTable::default();
-        assert_eq!(take(&mut table, 1, 7, Exclusive), Granted);
-        assert_eq!(attempt(&mut table, 2, 7, Exclusive), Busy);
-        assert_eq!(take(&mut table, 3, 7, Exclusive), Waits);
-        assert_eq!(take(&mut table, 2, 7, Exclusive), Waits);
-        assert_eq!(take(&mut table, 4, 8, Exclusive), Granted);
-        assert_eq!(table.give_back(SessionId(1), key(7), Exclusive), [asked(3, 7)]);
-        assert_eq!(table.close(SessionId(3)), [asked(2, 7)]);
-        assert_eq!(table.close(SessionId(2)), []);
-        assert_eq!(table.close(SessionId(4)), []);
-        assert!(is_empty(&table));
-    }
-
-    #[test]
-    fn what_was_taken_twice_is_given_back_twice() {
-        let mut table = LockTable::default();
-        assert_eq!(take(&mut table, 1, 7, Exclusive), Granted);
-        assert_eq!(take(&mut table, 1, 7, Exclusive), Granted);
-        assert_eq!(take(&mut table, 1, 7, Shared), Granted);
-        assert_eq!(take(&mut table, 2, 7, Shared), Waits);
-        assert_eq!(table.give_back(SessionId(1), key(7), Exclusive), []);
-        // What it has shared now keeps nobody waiting that wants no more.
-        assert_eq!(table.give_back(SessionId(1), key(7), Exclusive), [asked(2, 7)]);
-        assert_eq!(table.give_back(SessionId(1), key(7), Exclusive), []);
-        assert_eq!(attempt(&mut table, 3, 7, Exclusive), Busy);
-    }
-
-    #[test]
-    fn who_shares_does_not_overtake_unless_it_has_the_lock() {
-        let mut table = LockTable::default();
-        assert_eq!(take(&mut table, 1, 7, Shared), Granted);
-        assert_eq!(take(&mut table, 2, 7, Shared), Granted);
-        assert_eq!(take(&mut table, 3, 7, Exclusive), Waits);
-        assert_eq!(attempt(&mut table, 4, 7, Shared), Busy);
-        assert_eq!(take(&mut table, 4, 7, Shared), Waits);
-        assert_eq!(take(&mut table, 5, 7, Shared), Waits);
-        assert_eq!(take(&mut table, 1, 7, Shared), Granted);
-        assert_eq!(table.close(SessionId(1)), []);
-        assert_eq!(table.close(SessionId(2)), [asked(3, 7)]);
-        assert_eq!(table.close(SessionId(3)), [asked(4, 7), asked(5, 7)]);
-    }
-
-    #[test]
-    fn a_pair_is_no_bigint() {
-        let mut table = LockTable::default();
-        assert_eq!(take(&mut table, 1, 7, Exclusive), Granted);
-        assert_eq!(table.ask(asked(2, 7), Key { database: 0, key: 7, is_pair: true }, Exclusive, false), Granted);
-    }
-
-    #[test]
-    fn what_is_given_up_leaves_nothing() {
-        let mut table = LockTable::default();
-        assert_eq!(take(&mut table, 1, 7, Shared), Granted);
-        assert_eq!(take(&mut table, 2, 7, Exclusive), Waits);
-        assert_eq!(take(&mut table, 3, 7, Shared), Waits);
-        // Who waited behind it need not any more.
-        assert_eq!(table.give_up(asked(2, 7)), [asked(3, 7)]);
-        // Granted before its session heard of it.
-        assert_eq!(table.give_up(asked(3, 7)), []);
-        assert_eq!(table.give_up(asked(3, 7)), []);
-        assert!(!table.waits(SessionId(2)) && !table.waits(SessionId(3)));
-        assert_eq!(table.give_back(SessionId(1), key(7), Shared), []);
-        assert!(is_empty(&table));
-    }
-
-    #[test]
-    fn who_closes_a_circle_finds_it_and_nobody_else_does() {
-        let mut table = LockTable::default();
-        for session in 1..=3 {
-            assert_eq!(take(&mut table, session, session as i64, Exclusive), Granted);
+/// Table locks that compute nodes grant by themselves.
+impl LockTable {
+    /// Lets a node grant the weak modes on a table, unless somebody holds or wants a mode that excludes one of them.
+    pub(crate) fn cache(&mut self, client: ClientId, table: TableId) -> bool {
+        let name = LockName::Table(table);
+        self.clock += 1;
+        let asked = Asked { owner: client.itself(), request: 0, mark: 0 };
+        let wait = Wait { asked, mode: LockMode::Cached, policy: Policy::NoWait, since: self.clock };
+        let is_refused = self.locks.get(&name).is_some_and(|lock| {
+            lock.blockers(name, &wait, lock.waits.len()).next().is_some()
+                || lock.holds.iter().any(|hold| hold.owner == asked.owner && hold.is_revoked)
+        });
+        if !is_refused {
+            self.grant(name, &wait);
         }
-        assert_eq!(take(&mut table, 1, 2, Exclusive), Waits);
-        assert_eq!(take(&mut table, 2, 3, Exclusive), Waits);
-        assert!(!table.closes_circle(asked(1, 2)) && !table.closes_circle(asked(2, 3)));
-        assert_eq!(take(&mut table, 3, 1, Exclusive), Waits);
-        assert!(!table.closes_circle(asked(1, 2)) && !table.closes_circle(asked(2, 3)));
-        assert!(table.closes_circle(asked(3, 1)));
-        assert_eq!(table.give_up(asked(3, 1)), []);
-        assert!(!table.closes_circle(asked(3, 1)));
-        assert_eq!(table.close(SessionId(3)), [asked(2, 3)]);
+        !is_refused
     }
 
-    #[test]
-    fn two_that_share_a_lock_cannot_both_have_it_alone() {
-        let mut table = LockTable::default();
-        assert_eq!(take(&mut table, 1, 7, Shared), Granted);
-        assert_eq!(take(&mut table, 2, 7, Shared), Granted);
-        assert_eq!(take(&mut table, 1, 7, Exclusive), Waits);
-        assert_eq!(take(&mut table, 2, 7, Exclusive), Waits);
-        assert!(!table.closes_circle(asked(1, 7)));
-        assert!(table.closes_circle(asked(2, 7)));
-        assert_eq!(table.close(SessionId(2)), [asked(1, 7)]);
-    }
-
-    #[test]
-    fn a_session_has_no_more_than_it_may() {
-        let mut table = LockTable::default();
-        for lock in 0..LOCKS_MAX as i64 {
-            assert_eq!(take(&mut table, 1, lock, Exclusive), Granted);
+    fn revoke(&mut self, name: LockName) {
+        let (LockName::Table(table), Some(lock)) = (name, self.locks.get_mut(&name)) else { return };
+        for hold in lock.holds.iter_mut().filter(|hold| hold.mode == LockMode::Cached && !hold.is_revoked) {
+            hold.is_revoked = true;
+            self.events.push(Event::Revoke(hold.owner.client, table));
         }
-        assert_eq!(take(&mut table, 1, -1, Exclusive), Full);
-        assert_eq!(take(&mut table, 1, 0, Exclusive), Granted);
-        assert_eq!(take(&mut table, 2, -1, Exclusive), Granted);
-        assert_eq!(table.close(SessionId(1)), []);
+    }
+
+    /// Revokes all cached locks, so that the table comes to know every holder.
+    pub(crate) fn revoke_all(&mut self) {
+        let tables: Vec<LockName> = self.table_locks().map(|(name, _)| *name).collect();
+        tables.into_iter().for_each(|name| self.revoke(name));
+    }
+
+    /// Whether a node still owes a surrender.
+    pub(crate) fn is_revoking(&self) -> bool {
+        self.table_locks().any(|(_, lock)| lock.holds.iter().any(|hold| hold.is_revoked))
+    }
+
+    fn table_locks(&self) -> impl Iterator<Item = (&LockName, &Lock)> {
+        self.locks.range(LockName::Table(TableId(0))..=LockName::Table(TableId(u32::MAX)))
+    }
+
+    /// Replaces a node's cached lock by the locks that the node has granted: (owner, mark, mode).
+    pub(crate) fn surrender(&mut self, client: ClientId, table: TableId, granted: Vec<(OwnerId, u64, LockMode)>) {
+        let name = LockName::Table(table);
+        let Some(cached) = self.locks.get(&name).and_then(|lock| lock.holds.iter().find(|hold| hold.owner == client.itself())) else {
+            return;
+        };
+        let since = cached.since;
+        for (owner, mark, mode) in granted {
+            self.hold(name, Hold { owner, mode, mark, since, is_revoked: false });
+        }
+        self.release(client.itself(), name, LockMode::Cached);
+    }
+}
+
+/// Rows that are locked by bitmaps of their ids.
+impl LockTable {
+    /// Another owner's set of the table that excludes the mode, and of whose rows `has` says that they are in the way.
+    pub(crate) fn set_in_the_way(&self, owner: OwnerId, table: TableId, mode: LockMode, has: impl Fn(&RowSet) -> bool) -> Option<LockName> {
+        let sets = self.sets.range((table, 0)..=(table, u64::MAX)).filter(|(_, (held, rows))| mode.waits_for(*held) && has(rows));
+        sets.map(|((_, number), _)| LockName::RowSet(table, *number)).find(|name| !self.holds(owner, *name))
+    }
+
+    /// Whether an owner holds a lock, in whatever mode.
+    pub(crate) fn holds(&self, owner: OwnerId, name: LockName) -> bool {
+        self.locks.get(&name).is_some_and(|lock| lock.modes_of(owner).next().is_some())
+    }
+
+    /// Locks rows that no other set has. Gives the keys of the table that others hold or wait for in a mode that excludes this one: only
+    /// the caller can tell which of them are keys of its rows.
+    pub(crate) fn add_set(&mut self, asked: Asked, table: TableId, mode: LockMode, rows: &RowSet) -> Vec<u64> {
+        let is_own = |number: u64| {
+            let held = (asked.mark, LockName::RowSet(table, number), LockMode::Exclusive);
+            self.owners.get(&asked.owner).is_some_and(|owner| owner.holds.contains(&held))
+        };
+        let own = self.sets.range((table, 0)..=(table, u64::MAX)).find(|((_, number), (held, _))| *held == mode && is_own(*number));
+        let number = own.map_or(self.clock + 1, |((_, number), _)| *number);
+        self.sets.entry((table, number)).or_insert_with(|| (mode, RowSet::default())).1.add(rows);
+        self.grant(LockName::RowSet(table, number), &Wait { asked, mode: LockMode::Exclusive, policy: Policy::Wait, since: self.clock });
+        let keys = self.locks.range(LockName::Key(table, 0)..=LockName::Key(table, u64::MAX));
+        let is_contended = |lock: &Lock| {
+            let mut all =
+                lock.holds.iter().map(|hold| (hold.owner, hold.mode)).chain(lock.waits.iter().map(|wait| (wait.asked.owner, wait.mode)));
+            all.any(|(owner, held)| owner != asked.owner && mode.waits_for(held))
+        };
+        let hash = |(name, _): (&LockName, &Lock)| if let LockName::Key(_, hash) = name { Some(*hash) } else { None };
+        keys.filter(|(_, lock)| is_contended(lock)).filter_map(hash).collect()
+    }
+}
+
+/// Commits.
+impl LockTable {
+    /// Whether another transaction holds up the commits to a table.
+    pub(crate) fn holds_up_commits(&self, table: TableId, owner: Option<OwnerId>) -> bool {
+        self.locks.get(&LockName::Commits(table)).is_some_and(|lock| lock.holds.iter().any(|hold| Some(hold.owner) != owner))
+    }
+
+    /// An owner's commit goes into the log.
+    pub(crate) fn begin_commit(&mut self, owner: OwnerId) {
+        self.owners.entry(owner).or_default().commits += 1;
+    }
+
+    /// That commit is decided, and applied. A transaction that has not committed keeps its locks, because it may try again.
+    pub(crate) fn end_commit(&mut self, owner: OwnerId, is_committed: bool) {
+        let Some(known) = self.owners.get_mut(&owner) else { return };
+        known.commits = known.commits.saturating_sub(1);
+        if is_committed || known.has_ended {
+            self.end(owner);
+        }
     }
 }

@@ -173,7 +173,7 @@ impl StorageNode {
         };
         let locks = LockService::new(replica.clone());
         let changes = Changes::new(replica.clone(), reach.clone());
-        let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, shutdown.clone())))
+        let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(
                 v1::pages_server::PagesServer::new(page_service)
                     .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -244,7 +244,7 @@ impl StorageNode {
             task::spawn("checkpoints", run_checkpointer(checkpointer, shutdown.clone())),
             task::spawn("report", run_reporter(replica.clone(), retired, space.clone(), archived, holds, shutdown.clone())),
             task::spawn("raise the level", level_change::run(replica.clone(), reach.clone(), shutdown.clone())),
-            task::spawn("advisory locks", locks.run(shutdown.clone())),
+            task::spawn("locks", locks.run(shutdown.clone())),
             task::spawn(
                 "watch the disk",
                 leadership_transfer::run_room_watch(replica.clone(), reach.clone(), space.clone(), shutdown.clone()),

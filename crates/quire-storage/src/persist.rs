@@ -201,7 +201,7 @@ impl Index {
             Change::SegmentAdded(segment) => self.manifests.add(segment, (lsn, ordinal), out),
             Change::SegmentRemoved { segment, .. } => self.manifests.remove(*segment, out),
             Change::RowsDeleted { table, rows } => {
-                self.dirty.entry(*table).or_default().extend(RowSet::chunks_of(rows));
+                self.dirty.entry(*table).or_default().extend(rows.chunks());
                 out.push(put(key(b'g', &[table.0.into(), lsn.0, ordinal]), value(change)));
             }
             Change::RowsPurged { table, rows } => {
@@ -447,7 +447,7 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError
                 match &change {
                     Change::SegmentAdded(segment) => loading.place(&key, segment)?,
                     Change::RowsDeleted { table, rows } => {
-                        index.dirty.entry(*table).or_default().extend(RowSet::chunks_of(rows));
+                        index.dirty.entry(*table).or_default().extend(rows.chunks());
                     }
                     _ => {}
                 }
@@ -455,7 +455,7 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError
             }
             r::Record::Deleted(deleted) => {
                 let rows = decode_rows(&deleted.rows, "deleted.rows").map_err(damaged)?;
-                changes.push(Change::RowsDeleted { table: TableId(deleted.table), rows: rows.iter().collect() });
+                changes.push(Change::RowsDeleted { table: TableId(deleted.table), rows });
             }
             r::Record::Segment(segment) => loading.description(segment.try_into().map_err(damaged)?),
             r::Record::Named(segment) => changes.push(Change::SegmentAdded(loading.named(&key, SegmentId(segment))?)),

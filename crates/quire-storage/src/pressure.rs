@@ -37,7 +37,7 @@ impl Default for PressureOptions {
 
 /// How long the commit waits: as the worst of the tables demands that it inserts into or deletes from.
 pub(crate) fn delay(view: &View, commit: &Commit, options: &PressureOptions) -> Duration {
-    let written = commit.writes.iter().filter(|w| w.row_count > 0 || !w.segments.is_empty() || !w.deletes.is_empty());
+    let written = commit.writes.iter().filter(|w| w.row_count > 0 || !w.segments.is_empty() || w.deletes_rows());
     let worst = written.filter_map(|w| view.tables.get(&w.table)).map(|rows| excess(rows, options)).fold(0.0, f64::max);
     DELAY_MAX.mul_f64(((worst - 1.0) / (WORST - 1.0)).clamp(0.0, 1.0))
 }
@@ -77,6 +77,7 @@ mod tests {
             reads: vec![],
             needs: vec![],
             notifications: vec![],
+            lacks_locks: false,
         }
     }
 

@@ -115,7 +115,7 @@ where
 
 async fn snapshot(members: &[Member], log_id: &str, known: u64) -> Vec<v1::SnapshotReply> {
     ask(members, |mut client| async move {
-        let request = v1::SnapshotRequest { log_id: log_id.to_string(), known_lsn: known, names_only: false };
+        let request = v1::SnapshotRequest { log_id: log_id.to_string(), known_lsn: known, ..Default::default() };
         let mut stream = client.snapshot(request).await?.into_inner();
         let mut parts = vec![];
         while let Some(part) = stream.message().await? {
@@ -144,6 +144,7 @@ fn create(txn: u128) -> Commit {
         version: 1,
         columns: vec![ColumnDef::new(ColumnId(1), "a", SqlType::Int8)],
         next_column_id: ColumnId(2),
+        earlier: Default::default(),
         constraints: vec![],
         clustering: vec![],
         row_security: Default::default(),
@@ -159,6 +160,7 @@ fn create(txn: u128) -> Commit {
         reads: vec![],
         needs: vec![],
         notifications: vec![],
+        lacks_locks: false,
     }
 }
 
@@ -173,6 +175,7 @@ fn insert(txn: u128) -> Commit {
         reads: vec![],
         needs: vec![],
         notifications: vec![],
+        lacks_locks: false,
     }
 }
 

@@ -84,6 +84,8 @@ pub struct TableDef {
     pub name: String,
     /// Counts definition changes and truncations; a commit names the version it was planned with.
     pub version: u64,
+    /// The versions before this one that a commit may still name.
+    pub earlier: crate::EarlierVersions,
     /// Columns in SQL order.
     pub columns: Vec<ColumnDef>,
     /// The id that the next added column gets.
@@ -759,6 +761,7 @@ mod tests {
             version: 1,
             columns: vec![],
             next_column_id: ColumnId(1),
+            earlier: Default::default(),
             constraints: vec![],
             clustering: vec![],
             row_security: Default::default(),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::{CatalogChange, Lsn, Need, Notification, RowId, RowSet, SegmentId, SegmentMeta, TableId, TxnId};
+use crate::{CatalogChange, Lsn, Need, Notification, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId, WriteCheckedAt};
 
 /// What Postgres promises under the name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum LogEntry {
 pub struct Commit {
     /// Its name: a second commit with the same id gets the first one's outcome.
     pub txn_id: TxnId,
-    /// The LSN that its reads and checks were made at.
+    /// The LSN that its reads were made at, and those checks that name no other.
     pub snapshot: Lsn,
     /// Isolation level.
     pub isolation: Isolation,
@@ -46,6 +46,8 @@ pub struct Commit {
     pub needs: Vec<Need>,
     /// What it tells others, in order. Nothing is decided by it.
     pub notifications: Vec<Notification>,
+    /// The leader has found that the transaction lacks a lock that it needs. Such a commit only records that outcome under its id.
+    pub lacks_locks: bool,
 }
 
 /// The most that [`Commit::bytes`] may be: a larger load should have been made segments.
@@ -54,7 +56,8 @@ pub const COMMIT_BYTES_MAX: usize = 48 << 20;
 impl Commit {
     /// What it brings into the log and into memory but for its segments: rows, ids of rows, hashes of keys, and notifications.
     pub fn bytes(&self) -> usize {
-        let written: usize = self.writes.iter().map(|w| w.rows.len() + w.deletes.len() * 8 + w.keys.len() * 12).sum();
+        let deleted = |w: &TableWrite| w.deletes.len() + (w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
+        let written: usize = self.writes.iter().map(|w| w.rows.len() + deleted(w) * 8 + w.keys.len() * 12).sum();
         let rows_read = |r: &TableRead| r.rows.len() + r.locked.len() + r.shared.len();
         let told: usize = self.notifications.iter().map(Notification::bytes).sum();
         written + told + self.reads.iter().map(|r| rows_read(r) * 8 + r.absent.len() * 12).sum::<usize>()
@@ -78,6 +81,8 @@ pub struct TableRead {
     pub locked: Vec<RowId>,
     /// Rows locked against change (FOR SHARE), ascending: still there, and not locked against everyone since.
     pub shared: Vec<RowId>,
+    /// When those rows were locked.
+    pub checked_at: RowsCheckedAt,
 }
 
 /// What a transaction does to one table.
@@ -99,6 +104,10 @@ pub struct TableWrite {
     pub deletes: Vec<RowId>,
     /// Rows of `segments` that the same transaction deleted again, by position within all of them, ascending.
     pub segment_deletes: Vec<u64>,
+    /// Further deleted rows, where they are too many for a list. From level 7 on.
+    pub deleted_set: RowSet,
+    /// Likewise further `segment_deletes`.
+    pub segment_deleted_set: RowSet,
     /// Keys that must not have been written by others since the snapshot, and that this transaction writes.
     pub keys: Vec<KeyAssert>,
     /// Too many keys to name (bulk loads of tables with unique keys): nothing may have been inserted into the table
@@ -110,6 +119,8 @@ pub struct TableWrite {
     pub all_key_reads: bool,
     /// Every row was looked at, for a new constraint: none may have been written since the snapshot.
     pub unwritten: bool,
+    /// For the parts that were not checked at the snapshot: "since" means since these LSNs.
+    pub checked_at: WriteCheckedAt,
 }
 
 /// A claim on one unique key value.
@@ -192,6 +203,8 @@ pub enum Outcome {
     Stale,
     /// A role has lost a right that it needs, and this is what it is told. SQLSTATE 42501.
     Denied(String),
+    /// It has lost a lock that only the leader can vouch for, or another transaction holds one of its keys. SQLSTATE 40001.
+    LacksLocks,
 }
 
 impl Outcome {
@@ -213,6 +226,7 @@ impl Outcome {
                 | Outcome::SchemaConflict { .. }
                 | Outcome::CatalogConflict(_)
                 | Outcome::SnapshotTooOld
+                | Outcome::LacksLocks
         )
     }
 }
@@ -224,8 +238,18 @@ impl TableRead {
     }
 }
 
-/// Segment ids of a write, for messages and garbage collection.
 impl TableWrite {
+    /// Whether it deletes committed rows.
+    pub fn deletes_rows(&self) -> bool {
+        !self.deletes.is_empty() || !self.deleted_set.is_empty()
+    }
+
+    /// Whether it says no more than that foreign keys point at the table.
+    pub fn only_references(&self) -> bool {
+        let changes_rows = self.truncate || self.row_count > 0 || !self.segments.is_empty() || self.deletes_rows();
+        !changes_rows && self.keys.is_empty() && !self.all_keys && !self.unwritten
+    }
+
     /// The ids of the segments this write brings.
     pub fn segment_ids(&self) -> impl Iterator<Item = SegmentId> {
         self.segments.iter().map(|s| s.id)

@@ -93,6 +93,12 @@ pub use manifest::{ColumnStats, PageMeta, RowGroupMeta, RowIds, SegmentMeta};
 mod commit;
 pub use commit::{COMMIT_BYTES_MAX, Commit, Compact, Isolation, KeyAssert, LogEntry, Outcome, Seal, TableRead, TableWrite};
 
+mod checked_at;
+pub use checked_at::{EarlierVersions, RowsCheckedAt, WriteCheckedAt};
+
+mod lock;
+pub use lock::{LockMode, LockName};
+
 mod notification;
 pub use notification::Notification;
 

@@ -141,6 +141,20 @@ impl RowSet {
         })
     }
 
+    /// The smallest id that is in both sets.
+    pub fn first_common(&self, other: &RowSet) -> Option<RowId> {
+        let (few, many) = if self.chunks.len() <= other.chunks.len() { (self, other) } else { (other, self) };
+        few.chunks.iter().find_map(|(number, chunk)| {
+            let low = (&chunk.ids & &many.chunks.get(number)?.ids).min()?;
+            Some(RowId((*number << CHUNK_BITS) | u64::from(low)))
+        })
+    }
+
+    /// The memory of the ids at most, in words of 8 bytes: a word for each id, or a bit where a chunk has many.
+    pub fn words(&self) -> u64 {
+        self.chunks.values().map(|chunk| chunk.ids.len().min((1 << CHUNK_BITS) / 64)).sum()
+    }
+
     /// Puts an id in; false when it was there.
     pub fn insert(&mut self, row: RowId) -> bool {
         let (chunk, low) = split(row.0);
@@ -246,12 +260,7 @@ impl RowSet {
         })
     }
 
-    /// The numbers of the chunks of some ids; each once where they ascend. Chunks are the unit that a delete set is written down in.
-    pub fn chunks_of(rows: &[RowId]) -> impl Iterator<Item = u64> + '_ {
-        together(rows).map(|(number, _)| number)
-    }
-
-    /// The numbers of the chunks that hold ids.
+    /// The numbers of the chunks that hold ids. Chunks are the unit that a delete set is written down in.
     pub fn chunks(&self) -> impl Iterator<Item = u64> + '_ {
         self.chunks.keys().copied()
     }

@@ -46,8 +46,8 @@ pub enum Change {
     RowsDeleted {
         /// The table.
         table: TableId,
-        /// Their ids, ascending.
-        rows: Vec<RowId>,
+        /// Their ids.
+        rows: RowSet,
     },
     /// Deleted rows that are in no segment and no delta batch any more: a seal or a compaction left them out.
     RowsPurged {
@@ -174,7 +174,7 @@ impl<M: Manifest> View<M> {
             Change::SegmentRemoved { table, segment } => {
                 Arc::make_mut(&mut self.table_mut(*table).segments).remove(*segment);
             }
-            Change::RowsDeleted { table, rows } => self.table_mut(*table).deleted.extend(rows.iter().copied()),
+            Change::RowsDeleted { table, rows } => self.table_mut(*table).deleted.add(rows),
             Change::RowsPurged { table, rows } => self.table_mut(*table).deleted.remove(rows),
             Change::RowLimit { table, next } => self.table_mut(*table).next_row_id = *next,
         }
@@ -232,7 +232,7 @@ impl<M: Manifest> View<M> {
             changes.push(Change::RowLimit { table, next: rows.next_row_id });
             changes.extend(rows.delta.iter().map(|&delta| Change::DeltaAdded { table, delta }));
             if !rows.deleted.is_empty() {
-                changes.push(Change::RowsDeleted { table, rows: rows.deleted.iter().collect() });
+                changes.push(Change::RowsDeleted { table, rows: rows.deleted.clone() });
             }
         }
         changes

@@ -39,6 +39,7 @@ fn table() -> TableDef {
         version: 3,
         columns: vec![column(1, "id", SqlType::Int8, None), column(4, "price", SqlType::Numeric { precision: 15, scale: 2 }, Some("0"))],
         next_column_id: ColumnId(5),
+        earlier: quire_types::EarlierVersions { writes: 1, reads: 2 },
         constraints: vec![
             ConstraintDef {
                 deferrable: Deferrable::InitiallyImmediate,
@@ -366,6 +367,16 @@ fn log_entries_round_trip() {
             key_reads: vec![KeyAssert { constraint: 1, hash: 2 }],
             all_key_reads: true,
             unwritten: true,
+            deleted_set: [RowId(7), RowId(1 << 40)].into_iter().collect(),
+            segment_deleted_set: [RowId(0)].into_iter().collect(),
+            checked_at: quire_types::WriteCheckedAt {
+                keys: vec![Lsn(11)],
+                key_reads: vec![Lsn(12)],
+                all_keys: Some(Lsn(13)),
+                all_key_reads: Some(Lsn(0)),
+                table: Some(Lsn(14)),
+                deletes: quire_types::RowsCheckedAt { listed: vec![(RowId(1), Lsn(15))], others: Some(Lsn(16)) },
+            },
         }],
         reads: vec![TableRead {
             table: TableId(20_000),
@@ -375,9 +386,11 @@ fn log_entries_round_trip() {
             absent: vec![KeyAssert { constraint: 2, hash: 9 }],
             locked: vec![RowId(4)],
             shared: vec![RowId(5), RowId(6)],
+            checked_at: quire_types::RowsCheckedAt { listed: vec![(RowId(4), Lsn(17))], others: None },
         }],
         needs: vec![Need { role: RoleId(16_400), on: RightsTarget::Relation(TableId(20_000)), any_of: Rights::OWNERSHIP | Rights::INSERT }],
         notifications: vec![Notification { database: DatabaseId(7), channel: "jobs".into(), payload: String::new(), pid: -1 }],
+        lacks_locks: true,
     };
     commit.catalog.extend(comments());
     commit.catalog.extend(access());
@@ -406,6 +419,7 @@ fn outcomes_and_changes_round_trip() {
         Outcome::FutureSnapshot,
         Outcome::Refused("why".into()),
         Outcome::Stale,
+        Outcome::LacksLocks,
         Outcome::Denied("why".into()),
     ];
     for outcome in outcomes {
@@ -419,7 +433,7 @@ fn outcomes_and_changes_round_trip() {
         Change::DeltaSealed { table: table_id, first: RowId(1), end: RowId(3) },
         Change::SegmentAdded(Arc::new(segment())),
         Change::SegmentRemoved { table: table_id, segment: SegmentId(9) },
-        Change::RowsDeleted { table: table_id, rows: vec![RowId(1), RowId(1 << 40)] },
+        Change::RowsDeleted { table: table_id, rows: [RowId(1), RowId(1 << 40)].into_iter().collect() },
         Change::RowsPurged { table: table_id, rows: [RowId(1), RowId(1 << 40)].into_iter().collect() },
         Change::RowLimit { table: table_id, next: RowId(77) },
     ];

@@ -89,6 +89,7 @@ fn table() -> TableDef {
         version: 1,
         columns: vec![ColumnDef::new(ColumnId(0), "k", SqlType::Int4), ColumnDef::new(ColumnId(1), "v", SqlType::Int8)],
         next_column_id: ColumnId(2),
+        earlier: Default::default(),
         constraints: vec![ConstraintDef::new("by_k", ConstraintKind::PrimaryKey(vec![ColumnId(0), ColumnId(1)]))],
         clustering: vec![ColumnId(0), ColumnId(1)],
         row_security: Default::default(),

@@ -89,6 +89,7 @@ fn table() -> TableDef {
         version: 1,
         columns: vec![column(0, "a", SqlType::Int4), column(1, "b", SqlType::Text), column(2, "c", SqlType::Int8)],
         next_column_id: ColumnId(3),
+        earlier: Default::default(),
         constraints: vec![index("by_a", 0), index("by_b", 1)],
         clustering: vec![],
         row_security: Default::default(),

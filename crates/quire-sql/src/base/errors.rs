@@ -86,6 +86,9 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
         }
         Outcome::CatalogConflict(why) => conflict(format!("{why}.")),
         Outcome::SnapshotTooOld => conflict("The transaction's snapshot is older than the log's memory of keys and locks.".to_string()),
+        Outcome::LacksLocks => {
+            conflict("The transaction has lost its locks, because the storage nodes have elected another leader.".to_string())
+        }
         Outcome::FutureSnapshot => SqlError::internal("the snapshot is not in the log's past"),
         Outcome::Denied(why) => SqlError::new("42501", why.clone()),
         Outcome::Refused(why) => SqlError::internal(format!("the log refused the transaction: {why}")),

@@ -50,6 +50,7 @@ pub(crate) struct InForce {
     pub(crate) statement_timeout: Option<Duration>,
     /// `lock_timeout`, when set.
     pub(crate) lock_timeout: Option<Duration>,
+    pub(crate) deadlock_timeout: Duration,
     /// `idle_session_timeout`, when set, and `idle_in_transaction_session_timeout`.
     pub(crate) idle_timeout: Option<Duration>,
     pub(crate) idle_in_transaction_timeout: Option<Duration>,
@@ -167,6 +168,7 @@ impl Settings {
                 planning: Arc::new(planning),
                 statement_timeout: self.duration("statement_timeout"),
                 lock_timeout: self.duration("lock_timeout"),
+                deadlock_timeout: self.duration("deadlock_timeout").unwrap_or_default(),
                 idle_timeout: self.duration("idle_session_timeout"),
                 idle_in_transaction_timeout: self.duration("idle_in_transaction_session_timeout"),
                 isolation: isolation_of(&self.get("default_transaction_isolation").unwrap_or_default()),

@@ -20,7 +20,9 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::number;
 use crate::syntax::expressions::{self, all, any, both, column_of, equal, is_not_null, is_null, not, parse_sql_expression, quoted};
 use crate::syntax::queries;
+use crate::transaction::locks::Locks;
 use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
 /// A definition and what is to be done for it.
@@ -251,7 +253,7 @@ impl StatementContext {
             checks: self.compile_checks(&checked)?,
             keys: Arc::new(self.unique_keys(&def)?),
             committed: Arc::default(),
-            lsn: transaction.view().lsn,
+            scope: Scope { locks: Locks::default(), ..transaction.scope().without_own_rows() },
             client: self.engine.client.clone(),
             source: self.engine.source.clone(),
             held_rows: self.engine.held_rows.clone(),

@@ -26,6 +26,7 @@ pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: 
         name,
         version: 1,
         next_column_id: ColumnId(columns.len() as u32 + 1),
+        earlier: Default::default(),
         columns,
         constraints: vec![],
         clustering: vec![],

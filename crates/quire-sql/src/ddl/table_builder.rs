@@ -93,6 +93,7 @@ impl<'a> TableBuilder<'a> {
             version: 1,
             columns: vec![],
             next_column_id: ColumnId(1),
+            earlier: Default::default(),
             constraints: vec![],
             clustering: vec![],
             row_security: Default::default(),

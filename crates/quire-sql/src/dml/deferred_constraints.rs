@@ -11,7 +11,7 @@ use arrow::array::BooleanArray;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::ObjectName;
-use quire_types::{Catalog, ConstraintKind, Deferrable, TableDef};
+use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -21,7 +21,7 @@ use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::split;
 use crate::table::unique_key::arrow_error;
-use crate::transaction::deferred_checks::Key;
+use crate::transaction::deferred_checks::{Key, Waiting};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -37,35 +37,49 @@ impl StatementContext {
                 self.fire_deferred(&trigger, &events, transaction).await?;
             }
         }
-        for ((table, name), waiting) in transaction.deferred.take(keys) {
-            // What has been dropped since asks for nothing.
-            let Some(child) = transaction.catalog().tables.get(&table).cloned() else { continue };
-            let Some(constraint) = child.constraints.iter().find(|c| c.name == name) else { continue };
-            if constraint.kind.unique_columns().is_some() {
-                self.check_distinct(&child, &name, &waiting.added, transaction).await?;
-                continue;
+        for (constraint, waiting) in transaction.deferred.take(keys) {
+            self.check_waiting(&constraint, waiting.clone(), transaction).await?;
+            let of_table =
+                transaction.catalog().tables.get(&constraint.0).and_then(|table| table.constraints.iter().find(|c| c.name == constraint.1));
+            if of_table.is_some_and(|def| matches!(def.kind, ConstraintKind::ForeignKey { .. })) {
+                transaction.note_checked(constraint.0, &constraint.1, waiting);
             }
-            if constraint.kind.exclusion().is_some() {
-                self.exclude_waiting(&child, constraint, &waiting.added, transaction).await?;
-                continue;
+        }
+        Ok(())
+    }
+
+    /// Checks a constraint for the keys that have waited.
+    pub(super) async fn check_waiting(
+        &mut self,
+        (table, name): &Key,
+        waiting: Waiting,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        // What has been dropped since asks for nothing.
+        let Some(child) = transaction.catalog().tables.get(table).cloned() else { return Ok(()) };
+        let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
+        if constraint.kind.unique_columns().is_some() {
+            return self.check_distinct(&child, name, &waiting.added, transaction).await;
+        }
+        if constraint.kind.exclusion().is_some() {
+            return self.exclude_waiting(&child, constraint, &waiting.added, transaction).await;
+        }
+        let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { return Ok(()) };
+        let parent = self.referenced_table(*references, transaction)?;
+        for (keys, gone) in [(waiting.pointed, false), (waiting.gone, true)] {
+            let Some(first) = keys.first() else { continue };
+            let keys = distinct(&concat_batches(&first.schema(), &keys).map_err(arrow_error)?)?;
+            let there = self.kept_keys((&parent, referenced), &keys, "INSERT", transaction).await?;
+            let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
+            let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
+            if gone && missing.num_rows() > 0 {
+                self.refuse_referenced((&parent, referenced), &missing, (&child, name), transaction).await?;
             }
-            let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { continue };
-            let parent = self.referenced_table(*references, transaction)?;
-            for (keys, gone) in [(waiting.pointed, false), (waiting.gone, true)] {
-                let Some(first) = keys.first() else { continue };
-                let keys = distinct(&concat_batches(&first.schema(), &keys).map_err(arrow_error)?)?;
-                let there = self.kept_keys((&parent, referenced), &keys, "INSERT", transaction).await?;
-                let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
-                let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
-                if gone && missing.num_rows() > 0 {
-                    self.refuse_referenced((&parent, referenced), &missing, (&child, &name), transaction).await?;
-                }
-                if !gone
-                    && missing.num_rows() > 0
-                    && let Some(row) = self.pointing_row(&child, columns, &missing, transaction).await?
-                {
-                    return Err(points_nowhere((&child, columns, &name), &parent, &row, &self.statement_home())?);
-                }
+            if !gone
+                && missing.num_rows() > 0
+                && let Some(row) = self.pointing_row(&child, columns, &missing, transaction).await?
+            {
+                return Err(points_nowhere((&child, columns, name), &parent, &row, &self.statement_home())?);
             }
         }
         Ok(())
@@ -104,7 +118,9 @@ impl StatementContext {
         let Some(first) = keys.first() else { return Ok(()) };
         let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
         let source = self.engine.source.as_ref();
-        let counts = key.counted(&keys, &transaction.key_rows(table, source).await?, source, 2).await?;
+        transaction.scope().lock_values(table.id, &key, &keys, LockMode::Insert).await?;
+        let rows = transaction.key_rows(table, source).await?;
+        let counts = key.counted(&keys, &rows, source, 2).await?;
         if let Some(row) = counts.iter().position(|count| *count > 1) {
             if let Some(reads) = transaction.scope().reads_of(table.id) {
                 // The transaction may go on from a savepoint, and knows now that a row has the key.
@@ -115,7 +131,7 @@ impl StatementContext {
         if table.schema == TEMP_SCHEMA {
             return Ok(());
         }
-        transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys)
+        transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys, rows.lsn)
     }
 
     /// SET CONSTRAINTS … DEFERRED, or IMMEDIATE, which makes up for the checks.

@@ -14,7 +14,8 @@ use datafusion::catalog::MemTable;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, ObjectName, SelectItem, Statement, TableWithJoins};
 use futures::StreamExt;
-use quire_types::{ConstraintDef, IndexForm, IndexKey, KeyPart, SqlType, TableDef};
+use quire_client::WantedLock;
+use quire_types::{ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -32,6 +33,8 @@ use crate::syntax::expressions::{all, binary, both, column, column_of, nested, o
 use crate::syntax::queries;
 use crate::table::key_form::KeyForm;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::row_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
 
 /// What new rows are told apart by.
@@ -65,7 +68,12 @@ impl StatementContext {
         let constraint = &table.constraints[excluding.constraint];
         let (Some(form), Some(first)) = (constraint.kind.exclusion(), excluding.added.first()) else { return Ok(()) };
         let rows = concat_batches(&first.schema(), &excluding.added).map_err(arrow_error)?;
-        self.claim_excluded(table, (excluding.constraint as u32, constraint), &rows, what, transaction)?;
+        let keys = self.lock_excluded(table, excluding.constraint, &rows).await?;
+        let scope = transaction.scope().at_newest([table.id])?;
+        if table.schema != TEMP_SCHEMA {
+            transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
+        }
+        transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
         if transaction.deferred.is_deferred(table.id, constraint) {
             transaction.deferred.added(table.id, &constraint.name, vec![rows]);
             return Ok(());
@@ -73,7 +81,7 @@ impl StatementContext {
         if excluding.may_be_outdated {
             return self.exclude_waiting(table, constraint, &[rows], transaction).await;
         }
-        self.cell.set(transaction.scope());
+        self.cell.set(scope);
         self.check_excluded(table, &constraint.name, form, Looked::New(&rows), transaction).await
     }
 
@@ -87,7 +95,7 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         let (Some(form), Some(first)) = (constraint.kind.exclusion(), added.first()) else { return Ok(()) };
         let rows = distinct(&concat_batches(&first.schema(), added).map_err(arrow_error)?)?;
-        self.cell.set(transaction.scope());
+        self.cell.set(transaction.scope().at_newest([table.id])?);
         self.check_excluded(table, &constraint.name, form, Looked::Written(&rows), transaction).await
     }
 
@@ -102,24 +110,31 @@ impl StatementContext {
         self.check_excluded(table, &constraint.name, form, Looked::All, transaction).await
     }
 
-    /// Claims for the commit what others could exclude by.
-    fn claim_excluded(
+    /// Locks what others could exclude new rows by, and gives it as the keys that the commit has to claim.
+    pub(super) async fn lock_excluded(
+        &self,
+        table: &Arc<TableDef>,
+        constraint: usize,
+        rows: &RecordBatch,
+    ) -> Result<Vec<KeyAssert>, SqlError> {
+        let keys = self.excluding_keys(table, (constraint as u32, &table.constraints[constraint]), rows)?;
+        let wanted = keys.iter().map(|key| WantedLock::new(LockName::of_key(table.id, *key), LockMode::Insert)).collect();
+        self.cell.get().lock_keys(table.id, wanted, KEY_LOCKS_MAX).await?;
+        Ok(keys)
+    }
+
+    /// The values that the constraint compares for equality. Without such a part any row may exclude any other, so all have the same key.
+    fn excluding_keys(
         &self,
         table: &Arc<TableDef>,
         (ordinal, constraint): (u32, &ConstraintDef),
         rows: &RecordBatch,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
-        if table.schema == TEMP_SCHEMA {
-            return Ok(());
-        }
+    ) -> Result<Vec<KeyAssert>, SqlError> {
+        let Some(form) = constraint.kind.exclusion().filter(|_| table.schema != TEMP_SCHEMA) else { return Ok(vec![]) };
         let equal = form.keys.iter().zip(&form.excluded).filter(|(_, operator)| *operator == "=");
         let keys: Vec<_> = equal.map(|(key, _)| key.clone()).collect();
         if keys.is_empty() {
-            transaction.write(what, table.id, table.version)?.claim_constraint(ordinal);
-            return Ok(());
+            return Ok(vec![KeyAssert { constraint: ordinal, hash: 0 }]);
         }
         let form = self.key_form(table, &IndexForm { keys, predicate: form.predicate.clone(), ..IndexForm::over(&[]) })?;
         let column = |id| table.column(id).and_then(|column| rows.column_by_name(&column.name)).cloned();
@@ -129,7 +144,7 @@ impl StatementContext {
         let keys = RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)?;
         let keys = filter_record_batch(&keys, &complete).map_err(arrow_error)?;
         let key = UniqueKey::computed(table, (ordinal, &constraint.name), form)?;
-        transaction.write(what, table.id, table.version)?.claim_keys(&key, &keys)
+        key.asserts(&keys)
     }
 
     /// What new rows of a table meet by a constraint: each with the number of an earlier one, or `None` for a row that is there already.

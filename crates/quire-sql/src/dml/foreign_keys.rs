@@ -1,8 +1,9 @@
 //! Foreign keys: what a statement's new rows point at must be there, and what pointed at its old ones must go along or stand in the way.
 //!
+//! New references lock their keys FOR KEY SHARE, for which a statement that takes such keys away waits. Both look at the newest rows.
+//!
 //! Both sides are certified by one claim. A commit with new references names the keys that they point at, on the referenced table; a
-//! commit that takes such keys away names them as written. Whichever comes second meets the other's claim and gets 40001, on whatever
-//! nodes they were planned.
+//! commit that takes such keys away names them as written. Without the locks, whichever comes second meets the other's claim.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
 use futures::future::BoxFuture;
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, ReferentialAction, SqlType, TableDef, TableId};
+use quire_client::View;
+use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, SqlType, TableDef, TableId};
 
 use crate::base::errors::datafusion_error;
 use crate::dml::column_defaults::fill_default;
@@ -29,7 +31,10 @@ use crate::syntax::casts::typed_cast;
 use crate::syntax::expressions::{all, column_of, equal, quoted};
 use crate::syntax::queries;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::row_events::Operation;
+use crate::transaction::row_locks::concurrent;
+use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 use crate::values::Home;
 use crate::{SqlError, values};
@@ -92,6 +97,7 @@ impl StatementContext {
         let schema = outgoing.pointed[0].schema();
         let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
         let there = self.kept_keys((&parent, referenced), &keys, what, transaction).await?;
+        transaction.note_checked(table.id, &constraint.name, Waiting { pointed: vec![keys.clone()], ..Waiting::default() });
         let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };
         let mut key = keys.slice(first, 1);
         if outgoing.may_be_outdated && self.pointing_row(table, columns, &key, transaction).await?.is_none() {
@@ -114,14 +120,40 @@ impl StatementContext {
         let mut found = vec![false; keys.num_rows()];
         for (holder, columns) in holders(transaction.catalog(), parent, referenced) {
             let (key, wanted) = parent_key(&holder, &columns, keys, &self.statement_home())?;
-            let there = self.present(&holder, &key, &wanted, transaction).await?;
+            let (there, checked_at) = self.lock_referenced(&holder, &key, &wanted, transaction).await?;
             if there.contains(&true) {
                 let kept = filter_record_batch(&wanted, &BooleanArray::from(there.clone())).map_err(arrow_error)?;
-                transaction.write(what, holder.id, holder.version)?.read_keys(&key, &kept)?;
+                transaction.write(what, holder.id, holder.version)?.read_keys(&key, &kept, checked_at)?;
             }
             found.iter_mut().zip(there).for_each(|(found, there)| *found |= there);
         }
         Ok(found)
+    }
+
+    /// Locks those of the keys that rows of a table have. Says which they are, and the LSN of the view that shows so.
+    ///
+    /// As in PostgreSQL, a transaction with one snapshot references only rows that it can see, and gets 40001 if one of them has gone since.
+    async fn lock_referenced(
+        &self,
+        table: &Arc<TableDef>,
+        key: &UniqueKey,
+        wanted: &RecordBatch,
+        transaction: &Transaction,
+    ) -> Result<(Vec<bool>, Lsn), SqlError> {
+        let (scope, source) = (transaction.scope(), self.engine.source.as_ref());
+        scope.lock_table(table.id, LockMode::RowShare).await?;
+        let seen = if scope.is_repeatable { scope.view.clone() } else { scope.newest_view([table.id])? };
+        let was_there = key.present(wanted, &transaction.key_rows_in(&seen, table, source).await?, source).await?;
+        let found = filter_record_batch(wanted, &BooleanArray::from(was_there.clone())).map_err(arrow_error)?;
+        scope.lock_values(table.id, key, &found, LockMode::ForKeyShare).await?;
+        let newest = scope.newest_view([table.id])?;
+        let rows = |view: &View| view.tables.get(&table.id).map(Arc::as_ptr);
+        if rows(&seen) == rows(&newest) {
+            return Ok((was_there, newest.lsn));
+        }
+        let is_there = key.present(wanted, &transaction.key_rows_in(&newest, table, source).await?, source).await?;
+        let stays: Vec<bool> = was_there.iter().zip(is_there).map(|(was, is)| *was && is).collect();
+        if scope.is_repeatable && stays != was_there { Err(concurrent("update")) } else { Ok((stays, newest.lsn)) }
     }
 
     pub(crate) fn referenced_table(&self, id: TableId, transaction: &Transaction) -> Result<Arc<TableDef>, SqlError> {
@@ -129,7 +161,7 @@ impl StatementContext {
         found.ok_or_else(|| SqlError::internal("the table that a foreign key references is gone"))
     }
 
-    /// Which of the keys rows of the table have, the transaction's own included.
+    /// Which of the keys the newest rows of the table have, the transaction's own included.
     pub(crate) async fn present(
         &self,
         parent: &Arc<TableDef>,
@@ -151,8 +183,15 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &self.statement_home())?;
-        transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted)?;
         let pointing = self.engine.references.to(table.id, transaction.catalog());
+        let scope = transaction.scope();
+        for child in pointing.iter().flat_map(|(child, _)| scope.catalog.descendants(child)) {
+            scope.lock_table(child.id, LockMode::RowShare).await?;
+        }
+        // Whatever looks for referencing rows from here on has this view or a newer one.
+        let checked_at = scope.newest_view([table.id])?.lsn;
+        drop(scope);
+        transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted, checked_at)?;
         let pointing: Vec<_> = pointing
             .into_iter()
             .filter_map(|(child, constraint)| match &constraint.kind {
@@ -163,6 +202,7 @@ impl StatementContext {
                         transaction.deferred.gone(child.id, &constraint.name, gone.keys.clone());
                         return None;
                     }
+                    transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
                     Some((child, constraint.name.clone(), columns.clone(), action))
                 }
                 _ => None,
@@ -227,7 +267,7 @@ impl StatementContext {
         keys: &RecordBatch,
         transaction: &Transaction,
     ) -> Result<Option<RecordBatch>, SqlError> {
-        self.cell.set(transaction.scope());
+        self.cell.set(newest_scope(child, transaction)?);
         let rows = self.cell.ephemeral.add(Arc::new(staged(keys, None)?));
         let items = (0..keys.num_columns()).map(|i| SelectItem::UnnamedExpr(column_of(&quoted(GONE), old_name(i)))).collect();
         let is_referenced = is_referenced(child, columns, keys, transaction)?;
@@ -261,7 +301,7 @@ impl StatementContext {
         gone: &Gone,
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        self.cell.set(transaction.scope());
+        self.cell.set(newest_scope(child, transaction)?);
         let count = gone.keys.num_rows();
         let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..count as i64));
         let numbers = RecordBatch::try_from_iter([("number", numbers)]).map_err(arrow_error)?;
@@ -314,12 +354,17 @@ impl StatementContext {
         let deletes = action == ReferentialAction::Cascade && !gone.updated;
         let set = (!deletes).then_some(positions);
         let values = if deletes { vec![] } else { values };
-        self.cell.set(transaction.scope());
+        self.cell.set(newest_scope(child, transaction)?);
         let gone = self.cell.ephemeral.add(Arc::new(staged(&gone.keys, gone.after.as_ref())?));
         self.cell.permits.add_owned(child.id);
         let change = RowChange::of_rows(target, vec![gone.named(quoted(GONE))], selection, set, values);
         Box::pin(self.change_rows(change, transaction)).await.map(drop)
     }
+}
+
+/// The transaction's scope, with the newest rows of a referencing table.
+fn newest_scope(child: &Arc<TableDef>, transaction: &Transaction) -> Result<Scope, SqlError> {
+    transaction.scope().at_newest(transaction.catalog().with_rows(child).iter().map(|table| table.id))
 }
 
 /// The condition that a row of the child points at a row of the staged keys.

@@ -9,7 +9,7 @@ use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{Ident, Insert, OnInsert, SelectItem, SetExpr, Statement, With};
 use futures::StreamExt;
 use quire_kit::cancel;
-use quire_types::{ConstraintKind, PolicyCommand, TableDef};
+use quire_types::{ConstraintKind, LockMode, PolicyCommand, TableDef};
 
 use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::change_start::{Begun, Intent};
@@ -299,13 +299,18 @@ impl StatementContext {
     /// A writer that begins with what the transaction has already written to the table.
     pub(crate) async fn writer(&self, table: &Arc<TableDef>, what: &str, transaction: &mut Transaction) -> Result<TableWriter, SqlError> {
         let permit = self.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
+        let scope = transaction.scope();
+        if scope.is_shared(table.id) {
+            transaction.check_writable(what)?;
+            scope.lock_table(table.id, LockMode::RowExclusive).await?;
+        }
         let committed = self.engine.source.rows(transaction.view(), permit).await.map_err(scan_error)?;
         let target = WriteTarget {
             table: table.clone(),
             checks: self.compile_checks(table)?,
             keys: Arc::new(self.unique_keys(table)?),
             committed,
-            lsn: transaction.view().lsn,
+            scope: scope.without_own_rows(),
             client: self.engine.client.clone(),
             source: self.engine.source.clone(),
             held_rows: self.engine.held_rows.clone(),

@@ -1,6 +1,7 @@
 //! Statements that read and change rows: INSERT, UPDATE, DELETE, MERGE, COPY, keys and foreign keys, and statements that need no plan.
 
 pub(crate) mod call_statement;
+mod change_locks;
 pub(crate) mod change_start;
 pub(crate) mod changed_partitions;
 pub(crate) mod changed_views;
@@ -24,19 +25,20 @@ pub(crate) mod inserted_parts;
 pub(crate) mod key_effects;
 pub(crate) mod merge;
 pub(crate) mod modifying_ctes;
+pub(crate) mod named_rows;
 pub(crate) mod new_segments;
 pub(crate) mod on_conflict;
 pub(crate) mod partition_rows;
 pub(crate) mod point_statements;
 pub(crate) mod policy_checks;
 pub(crate) mod prepared_point;
+pub(crate) mod rechecks;
 pub(crate) mod response;
 pub(crate) mod returning;
 pub(crate) mod returning_from;
 mod returning_system;
 pub(crate) mod reused_ctes;
 pub(crate) mod row_sink;
-pub(crate) mod rows_to_queue_for;
 pub(crate) mod set_clause;
 pub(crate) mod statement_end;
 pub(crate) mod subscript_assignments;
@@ -45,4 +47,5 @@ pub(crate) mod table_writer;
 mod trigger_access;
 pub(crate) mod triggers;
 pub(crate) mod update_delete;
+mod upsert_locks;
 mod upserted_rows;

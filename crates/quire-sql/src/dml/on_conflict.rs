@@ -1,7 +1,7 @@
 //! INSERT … ON CONFLICT: new rows that meet a row with their key leave it alone, or change it.
 //!
-//! What they meet is found by their keys (`conflicting_rows.rs`), or by a query that joins them, as the table `excluded`, with the target. A row that
-//! another transaction inserts meanwhile is met at commit, by certification: the statement is then run again and finds it.
+//! What they meet is found by their keys (`conflicting_rows.rs`), or by a query that joins them, as the table `excluded`, with the target. The keys
+//! are [locked](super::upsert_locks) first, and the new rows meet the table's newest ones, whatever the statement's snapshot.
 //!
 //! Where triggers make the statement write row by row, each new row is compared with the table as it is by then.
 
@@ -15,7 +15,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{ConflictTarget, DoUpdate, Expr, Ident, OnConflict, OnConflictAction, Statement, Value};
 use futures::StreamExt;
-use quire_types::{Deferrable, IndexForm, PolicyCommand, TableDef};
+use quire_types::{Deferrable, IndexForm, LockMode, PolicyCommand, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -26,6 +26,7 @@ use crate::dml::index_keys::same_key;
 use crate::dml::policy_checks::{Checked, PolicyChecks};
 use crate::dml::table_change::{ChangedRows, TableChange, chosen_numbers};
 use crate::dml::update_delete::{self, ChangedColumns, Target, row_ids};
+use crate::dml::upsert_locks::UpsertLocks;
 use crate::dml::upserted_rows::Upserted;
 use crate::names::planner_schema::ViewRows;
 use crate::names::updatable_views::ChangedView;
@@ -117,7 +118,8 @@ impl StatementContext {
         let set = update.as_ref().map_or(&[][..], |update| update.columns.set());
         let intent = Intent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
         let begun = self.begin_change(&intent, whole, transaction).await?;
-        let change = self.table_change(&intent, begun, transaction).await?;
+        let mut change = self.table_change(&intent, begun, transaction).await?;
+        (change.locks_as_found, transaction.has_upserted) = (true, true);
         let mut upsert = Upsert { target, keys, excluding, change, written: Upserted::default() };
         let mut next = 0;
         for rows in slices(rows, upsert.change.rows_at_once()) {
@@ -155,17 +157,25 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         // Also those that will meet a row.
         upsert.change.check(rows)?;
+        let table = upsert.target.def.clone();
+        let locks = self.lock_arbiters((&table, &upsert.keys), rows, update.is_some(), transaction).await?;
+        for constraint in &upsert.excluding {
+            self.lock_excluded(&table, *constraint, rows).await?;
+        }
+        let of_statement = self.cell.get();
+        self.cell.set(of_statement.clone().at_newest([table.id])?);
         let met = match (upsert.change.mode().is_row_by_row(), update) {
             (false, None) => self.conflicting(upsert, rows, transaction).await?,
-            (false, Some(update)) => self.update_met(upsert, update, (rows, given), transaction).await?,
+            (false, Some(update)) => self.update_met(upsert, (update, &locks), (rows, given), transaction).await?,
             (true, _) if !self.conflicts_now(upsert, rows, transaction).await? => RoaringTreemap::new(),
-            (true, None) => return Ok(()),
-            (true, Some(update)) => {
-                // SET and WHERE are computed at the statement's snapshot. A row that is not in it was written by the statement or a trigger.
-                let met = self.update_met(upsert, update, (rows, given), transaction).await?;
-                return if met.is_empty() { Err(twice()) } else { Ok(()) };
-            }
+            (true, None) => RoaringTreemap::from([0]),
+            // SET and WHERE see none of the statement's own rows. A row that they do not meet was written by the statement or a trigger.
+            (true, Some(update)) => Some(self.update_met(upsert, (update, &locks), (rows, given), transaction).await?)
+                .filter(|met| !met.is_empty())
+                .ok_or_else(twice)?,
         };
+        self.cell.set(of_statement);
+        locks.release_met(&met, transaction.locks());
         let fresh = without(rows, &met)?;
         if let Some(update) = update
             && update.key.repeats(&fresh)?
@@ -182,6 +192,7 @@ impl StatementContext {
         let mut met = RoaringTreemap::new();
         for key in &upsert.keys {
             let found = self.meet(&upsert.target, rows, key, vec![]).await?;
+            found.iter().try_for_each(|batch| transaction.check_visible(upsert.target.def.id, &row_ids(batch, 1)))?;
             met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
         }
         let mut excluded: HashMap<u64, Vec<u64>> = HashMap::new();
@@ -212,7 +223,7 @@ impl StatementContext {
         }
         for constraint in &upsert.excluding {
             let of_statement = self.cell.get();
-            self.cell.set(transaction.scope());
+            self.cell.set(transaction.scope().at_newest([table.id])?);
             let excluded = Box::pin(self.excluded_rows(table, *constraint, row, transaction)).await;
             self.cell.set(of_statement);
             if !excluded?.is_empty() {
@@ -226,7 +237,7 @@ impl StatementContext {
     async fn update_met(
         &mut self,
         Upsert { target, change, written, .. }: &mut Upsert,
-        ConflictUpdate { key, columns, values, of_met, of_new }: &ConflictUpdate,
+        (ConflictUpdate { key, columns, values, of_met, of_new }, locks): (&ConflictUpdate, &UpsertLocks),
         (rows, given): (&RecordBatch, &[u64]),
         transaction: &mut Transaction,
     ) -> Result<RoaringTreemap, SqlError> {
@@ -241,7 +252,13 @@ impl StatementContext {
         let mut met = RoaringTreemap::new();
         let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
         let mut changed_by: Vec<(u64, u64)> = vec![];
-        for batch in self.meet(target, rows, key, values.clone()).await? {
+        let found = self.meet(target, rows, key, values.clone()).await?;
+        // The keys go before the rows are waited for: the holder of a row may want its key.
+        locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
+        for batch in found {
+            // As in PostgreSQL, also the rows that WHERE refuses are locked.
+            let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
+            self.lock_found(change.target(), (&row_ids(&batch, 1), &before), LockMode::Update, transaction).await?;
             for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
                 if change.mode().is_row_by_row() && transaction.current_id(table.id, id).is_none() {
                     return Err(twice());

@@ -29,10 +29,12 @@ use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, ParamValue, WireType};
 use crate::base::settings::Planning;
 use crate::dml::drawn_numbers;
+use crate::dml::named_rows::NamedRows;
 use crate::dml::point_statements::{NamedKey, RowsByKey, compared, literal, plain_columns, plain_select, plain_values};
 use crate::dml::response::Response;
 use crate::dml::returning::Written;
 use crate::dml::set_clause::assigned;
+use crate::dml::triggers::has_triggers;
 use crate::dml::update_delete::Around;
 use crate::names::columns::named_columns;
 use crate::names::resolver::Resolver;
@@ -40,7 +42,6 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::is_default;
 use crate::table::lookup::Found;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::row_queue::ChangedRows;
 use crate::transaction::state::Transaction;
 use crate::values::Home;
 
@@ -168,12 +169,13 @@ impl Ready {
 }
 
 impl Ready {
-    /// The table that it changes, and the one row, for a turn with it.
-    pub(crate) fn changed_row(&self, parameters: &[ParamValue]) -> Option<ChangedRows> {
-        let (What::Update { rows, .. } | What::Delete { rows }) = &self.what else { return None };
-        let hashes = rows.named(parameters).filter(|_| rows.unique).and_then(|named| rows.key.hashes(&named.wanted).ok());
-        let rows = hashes.into_iter().flatten().map(|hash| (self.table.id, rows.key.ordinal, hash)).collect();
-        Some(ChangedRows::new(self.table.id, rows))
+    /// The row that it changes, if it names it by its key alone.
+    pub(crate) fn named_rows(&self, parameters: &[ParamValue]) -> Option<NamedRows> {
+        match &self.what {
+            What::Update { rows, set, .. } => NamedRows::by_key(&self.table, &rows.named(parameters)?, Some(set)),
+            What::Delete { rows } => NamedRows::by_key(&self.table, &rows.named(parameters)?, None),
+            What::Select { .. } | What::Insert { .. } => None,
+        }
     }
 
     /// Whether it selects by a unique key.
@@ -242,7 +244,7 @@ impl StatementContext {
     }
 
     fn latest_view_for(&self, ready: &Ready) -> Option<Arc<View>> {
-        self.latest_view().filter(|view| ready.is_found_first(&view.catalog))
+        self.latest_view().filter(|view| ready.is_found_first(&view.catalog) && !has_triggers(&ready.table, &view.catalog))
     }
 }
 

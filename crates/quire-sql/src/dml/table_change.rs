@@ -10,7 +10,7 @@ use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
 use quire_kit::cancel;
 use quire_scan::OWN_BATCH_ROWS;
-use quire_types::{ConstraintDef, Deferrable, TableDef, TableId};
+use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef, TableId};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -18,7 +18,7 @@ use crate::dml::change_start::{Begun, Intent, RowByRow, WriteMode};
 use crate::dml::generated_columns::stored_positions;
 use crate::dml::partition_rows::as_rows_of;
 use crate::dml::statement_end::UncheckedKeys;
-use crate::dml::table_writer::TableWriter;
+use crate::dml::table_writer::{TableWriter, WriteTarget};
 use crate::dml::triggers::{Triggers, chosen};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
@@ -36,6 +36,8 @@ pub(crate) struct TableChange {
     /// Row by row: the ids of the rows that the statement itself has deleted or replaced.
     replaced: RoaringTreemap,
     unchecked_keys: UncheckedKeys,
+    /// The statement locks rows as it finds them. Otherwise they are locked before their triggers fire.
+    pub(super) locks_as_found: bool,
 }
 
 /// Rows that a statement is about to delete or replace.
@@ -66,6 +68,10 @@ pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64>
 impl TableChange {
     pub(crate) fn mode(&self) -> &WriteMode {
         &self.mode
+    }
+
+    pub(super) fn target(&self) -> &Arc<WriteTarget> {
+        self.writer.target()
     }
 
     pub(crate) fn has_triggers(&self) -> bool {
@@ -190,7 +196,7 @@ impl StatementContext {
             _ => writer.deferring(),
         };
         let (replaced, unchecked_keys) = Default::default();
-        Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys })
+        Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys, locks_as_found: false })
     }
 
     /// Fires the BEFORE ROW triggers: which rows stay, and the new versions of those. `None` where there is no such trigger.
@@ -253,6 +259,10 @@ impl StatementContext {
         mut rows: ChangedRows,
         transaction: &mut Transaction,
     ) -> Result<(ChangedRows, Option<BooleanArray>), SqlError> {
+        if !change.locks_as_found {
+            let mode = if rows.after.is_some() { LockMode::Update } else { LockMode::Delete };
+            self.lock_found(change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
+        }
         if !change.has_triggers() {
             return Ok((rows, None));
         }
@@ -284,6 +294,7 @@ impl StatementContext {
         if rows.ids.is_empty() {
             return Ok(rows.before);
         }
+        self.lock_leaving_keys(change.target(), &rows).await?;
         change.writer.effects.changed(&rows.before, rows.after.as_ref())?;
         if let Some(moving) = change.moving(&rows)? {
             if let Some(after) = &rows.after {

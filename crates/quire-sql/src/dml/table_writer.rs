@@ -8,22 +8,25 @@ use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
-use quire_client::StorageClient;
+use quire_client::{StorageClient, WantedLock};
 use quire_kit::task;
-use quire_types::{ConstraintDef, Lsn, RowId, SEGMENT_ROWS, TableDef, TableView, bytes_of_rows};
+use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
 
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::{datafusion_error, scan_error};
+use crate::base::errors::{datafusion_error, outcome_error, scan_error};
 use crate::dml::key_effects::KeyEffects;
 use crate::dml::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, NewSegment, SEGMENT_BYTES_MAX, take_rows, upload};
 use crate::dml::partition_rows::Place;
 use crate::execution::held_rows::HeldRows;
 use crate::planner::domain_checks::DomainChecks;
 use crate::table::page_reader::PageColumns;
+use crate::table::permits::Permit;
 use crate::table::read_set::ReadsOf;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::row_locks::{KEY_LOCKS_MAX, key_names};
+use crate::transaction::scope::Scope;
 use crate::values::Home;
 use crate::{SqlError, values};
 
@@ -60,7 +63,8 @@ pub(crate) struct WriteTarget {
     pub(crate) keys: Arc<Vec<UniqueKey>>,
     /// Committed rows at the statement's snapshot.
     pub(crate) committed: Arc<TableView>,
-    pub(crate) lsn: Lsn,
+    /// That snapshot, and the transaction's locks.
+    pub(crate) scope: Scope,
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
     pub(crate) held_rows: Arc<HeldRows>,
@@ -234,8 +238,7 @@ impl TableWriter {
         self.settle().await?;
         self.write.delete(&self.gone, held_rows.as_ref())?;
         for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
-            self.check_key(i, &keys, sorted, segments).await?;
-            self.claim(i, &keys)?;
+            self.check_and_claim(i, &keys, sorted, segments).await?;
         }
         if self.waiting_rows > 0 {
             self.check_waiting_keys().await?;
@@ -258,6 +261,7 @@ impl TableWriter {
 
     /// Checks and claims the unique keys of the rows that stay in memory.
     async fn check_waiting_keys(&mut self) -> Result<(), SqlError> {
+        self.lock_waiting_keys().await?;
         for i in (0..self.keys.len()).filter(|&i| !self.unchanged[i]).collect::<Vec<_>>() {
             let parts = self.waiting.iter().map(|rows| self.keys[i].columns(rows)).collect::<Result<Vec<_>, _>>()?;
             let Some(schema) = parts.first().map(RecordBatch::schema) else { continue };
@@ -268,10 +272,25 @@ impl TableWriter {
                 unchecked.push(keys);
                 continue;
             }
-            self.check_key(i, &keys, false, self.write.segments.len()).await?;
-            self.claim(i, &keys)?;
+            self.check_and_claim(i, &keys, false, self.write.segments.len()).await?;
         }
         Ok(())
+    }
+
+    /// Locks those of the keys that are checked now, in one request. The keys of rows in segments are not locked.
+    async fn lock_waiting_keys(&self) -> Result<(), SqlError> {
+        let (table, scope) = (self.target.table.id, &self.target.scope);
+        let keys = || self.keys.iter().enumerate().filter(|(i, _)| !self.unchanged[*i] && self.unchecked[*i].is_none()).map(|(_, key)| key);
+        if !scope.locks_keys(table, keys().count() * self.waiting_rows, KEY_LOCKS_MAX) {
+            return Ok(());
+        }
+        let mut wanted = vec![];
+        for key in keys() {
+            for rows in &self.waiting {
+                wanted.extend(key_names(table, key, &key.columns(rows)?)?.into_iter().map(|name| WantedLock::new(name, LockMode::Insert)));
+            }
+        }
+        scope.lock_keys(table, wanted, KEY_LOCKS_MAX).await.map(drop)
     }
 
     /// Sends the first waiting rows on their way to the object store, after the segment before them has arrived.
@@ -311,27 +330,42 @@ impl TableWriter {
             let segments = self.write.segments.len();
             match &mut self.deferred {
                 Some(deferred) => deferred.push((i, keys.clone(), sorted, segments)),
-                None => {
-                    self.check_key(i, keys, sorted, segments).await?;
-                    self.claim(i, keys)?;
-                }
+                None => self.check_and_claim(i, keys, sorted, segments).await?,
             }
         }
         self.write.add_segment(segment.meta);
         Ok(())
     }
 
-    /// New keys must differ from each other, from the transaction's own rows (in the first `segments` of its segments), and from committed ones.
-    async fn check_key(&self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
-        let checked = self.find_duplicate(index, keys, sorted, segments).await;
-        if let (Err(_), Some(reads)) = (&checked, &self.target.reads) {
+    /// New keys must differ from each other, from the transaction's own rows (in the first `segments` of its segments), and from the newest
+    /// committed ones. The commit claims them as of that view.
+    async fn check_and_claim(&mut self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
+        let target = self.target.clone();
+        let (view, seen) = (target.scope.newest_view([target.table.id])?, target.scope.view.lsn);
+        let committed = match view.lsn == seen {
+            true => target.committed.clone(),
+            false => target.source.rows(&view, Permit::for_constraint(&target.table)).await.map_err(scan_error)?,
+        };
+        let checked = self.find_duplicate((index, keys), sorted, segments, (&committed, view.lsn)).await;
+        if let (Err(_), Some(reads)) = (&checked, &target.reads) {
+            // A transaction that has read the table, and whose snapshot does not have the key, may have inserted it for that reason.
+            if reads.has_read() && self.find_duplicate((index, keys), sorted, segments, (&target.committed, seen)).await.is_ok() {
+                return Err(outcome_error(&Outcome::ReadConflict { table: target.table.id }, |_| Some(target.table.clone())));
+            }
             // The transaction may go on from a savepoint, and knows now that a row has the key.
             reads.note_whole();
         }
-        checked
+        checked?;
+        if self.is_temporary() { Ok(()) } else { self.write.claim_keys(&self.keys[index], keys, view.lsn) }
     }
 
-    async fn find_duplicate(&self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
+    async fn find_duplicate(
+        &self,
+        (index, keys): (usize, &RecordBatch),
+        sorted: bool,
+        segments: usize,
+        (committed, lsn): (&TableView, Lsn),
+    ) -> Result<(), SqlError> {
         let (key, table, home) = (&self.keys[index], &self.target.table, &self.target.home);
         if let Some(row) = key.duplicate_within(keys, sorted)? {
             return Err(key.violation(table, key.describe(table, keys, row, home)));
@@ -342,7 +376,6 @@ impl TableWriter {
                 return Err(key.violation(table, key.describe(table, keys, row, home)));
             }
         }
-        let committed = &self.target.committed;
         let mut deleted = committed.deleted.clone();
         deleted.add(&self.write.deleted);
         for segment in &self.write.segments[..segments] {
@@ -358,7 +391,7 @@ impl TableWriter {
                 return Err(key.violation(table, key.describe(table, &found, 0, home)));
             }
         }
-        let runs = source.delta_runs(table, committed, self.target.lsn).await.map_err(scan_error)?;
+        let runs = source.delta_runs(table, committed, lsn).await.map_err(scan_error)?;
         if runs.is_empty() {
             return Ok(());
         }
@@ -376,14 +409,6 @@ impl TableWriter {
     /// Of a temporary table, whose rows stay in memory and which nobody else writes.
     fn is_temporary(&self) -> bool {
         self.target.table.schema == TEMP_SCHEMA
-    }
-
-    /// Claims the keys in the commit: one by one while they are few.
-    fn claim(&mut self, index: usize, keys: &RecordBatch) -> Result<(), SqlError> {
-        if self.is_temporary() {
-            return Ok(());
-        }
-        self.write.claim_keys(&self.keys[index], keys)
     }
 }
 

@@ -15,12 +15,13 @@ use datafusion::sql::sqlparser::ast::{
     With,
 };
 use futures::{Stream, StreamExt, stream};
-use quire_types::{PolicyCommand, ROW_ID_FIELD, TableDef};
+use quire_types::{LockMode, PolicyCommand, ROW_ID_FIELD, TableDef};
 use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
+use crate::dml::change_locks::same;
 use crate::dml::change_start::{Intent, WriteMode};
 use crate::dml::generated_columns::StoredColumns;
 use crate::dml::point_statements::RowsByKey;
@@ -265,8 +266,22 @@ impl StatementContext {
         let changed = set.map(|set| self.changed_columns(table, set)).transpose()?;
         let schema = table.arrow_schema_nullable();
         let (mut count, mut shown) = (0, vec![]);
+        change.locks_as_found = true;
         while let Some(batch) = found.next().await {
-            for batch in slices(batch.map_err(datafusion_error)?, change.rows_at_once()) {
+            let batch = batch.map_err(datafusion_error)?;
+            if let Err(error) = self.lock_batch(&change, &batch, changed.as_ref(), transaction).await {
+                // The next attempt is to find none of its rows changed, so it gets the locks on the remaining ones too.
+                while transaction.locks().is_restart(&error)
+                    && let Some(batch) = found.next().await
+                {
+                    match self.lock_batch(&change, &batch.map_err(datafusion_error)?, changed.as_ref(), transaction).await {
+                        Err(other) if !transaction.locks().is_restart(&other) => return Err(other),
+                        Ok(()) | Err(_) => {}
+                    }
+                }
+                return Err(error);
+            }
+            for batch in slices(batch, change.rows_at_once()) {
                 let mut batch = taken(&batch, operation, &mut change, transaction)?;
                 if batch.num_rows() == 0 {
                     continue;
@@ -297,6 +312,26 @@ impl StatementContext {
         }
         self.end_change(change, &operations, transaction).await?;
         Ok(Written { what, count, returning: returning.map(|returning| (returning, shown)) })
+    }
+
+    /// Locks the rows of a batch that the query has found: to delete them, or to change these columns.
+    async fn lock_batch(
+        &self,
+        change: &TableChange,
+        found: &RecordBatch,
+        changed: Option<&ChangedColumns>,
+        transaction: &Transaction,
+    ) -> Result<(), SqlError> {
+        let table = &change.target().table;
+        let keeps_keys = changed.map(|changed| changed.keeps_keys(found)).transpose()?.unwrap_or(false);
+        let rows = table_rows(&table.arrow_schema_nullable(), found.columns()[1..=table.columns.len()].to_vec())?;
+        self.lock_found(
+            change.target(),
+            (&row_ids(found, 0), &rows),
+            if keeps_keys { LockMode::Update } else { LockMode::Delete },
+            transaction,
+        )
+        .await
     }
 
     /// RETURNING of a statement that changes rows, before it has run.
@@ -377,6 +412,21 @@ impl ChangedColumns {
     /// Positions of the columns that are set.
     pub(crate) fn set(&self) -> &[usize] {
         &self.set
+    }
+
+    /// Whether the new values leave every unique key of the found rows as it is.
+    fn keeps_keys(&self, found: &RecordBatch) -> Result<bool, SqlError> {
+        let table = &self.table;
+        let is_unique = |position: usize| table.unique_keys().any(|(.., columns)| columns.contains(&table.columns[position].id));
+        for (i, position) in self.set.iter().enumerate().filter(|(_, position)| is_unique(**position)) {
+            let found = apart(found)?;
+            let (old, new) = (found.column(1 + position), found.column(1 + table.columns.len() + i));
+            // A value that does not cast is told so when it is assigned.
+            if !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| same(old, &new)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The table's rows with new values in the columns that are set. `found` is what [`Target::query`] gave.

@@ -347,6 +347,7 @@ pub(crate) fn as_table(view: &ViewDef) -> TableDef {
         name: view.name.clone(),
         version: 1,
         next_column_id: ColumnId(columns.len() as u32 + 1),
+        earlier: Default::default(),
         columns,
         constraints: vec![],
         clustering: vec![],

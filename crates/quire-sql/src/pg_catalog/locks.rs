@@ -24,10 +24,12 @@ pub(super) fn register(context: &SessionContext, client: &StorageClient) {
 }
 
 pub(super) async fn rows(client: &StorageClient) -> Result<Vec<Row>, SqlError> {
-    Ok(client.listed_locks().await.map_err(client_error)?.iter().filter(|listed| listed.lock.database != SNAPSHOT_LOCKS).map(row).collect())
+    let locks = client.listed_locks(true).await.map_err(client_error)?;
+    let advisory = locks.iter().filter_map(|listed| Some((listed, listed.advisory()?)));
+    Ok(advisory.filter(|(_, lock)| lock.database != SNAPSHOT_LOCKS).map(row).collect())
 }
 
-fn row(ListedLock { lock, pid, is_granted }: &ListedLock) -> Row {
+fn row((ListedLock { pid, is_granted, .. }, lock): (&ListedLock, AdvisoryLock)) -> Row {
     Row::from([
         ("locktype", text("advisory")),
         ("database", oid(database_oid(lock.database))),
@@ -44,14 +46,7 @@ fn row(ListedLock { lock, pid, is_granted }: &ListedLock) -> Row {
 
 /// The sessions that one waits for: those that have its lock, or whose turn comes before, in a mode that excludes its own.
 fn blocking(locks: &[ListedLock], pid: i32) -> Vec<Option<i32>> {
-    let Some(place) = locks.iter().position(|listed| listed.pid == pid && !listed.is_granted) else { return vec![] };
-    let wanted = locks[place].lock;
-    let excludes =
-        |other: AdvisoryLock| AdvisoryLock { is_shared: wanted.is_shared, ..other } == wanted && !(other.is_shared && wanted.is_shared);
-    let mut pids: Vec<_> =
-        locks[..place].iter().filter(|other| other.pid != pid && excludes(other.lock)).map(|other| Some(other.pid)).collect();
-    pids.dedup();
-    pids
+    locks.iter().filter(|listed| listed.pid == pid).flat_map(|listed| listed.blockers.iter().copied().map(Some)).collect()
 }
 
 #[derive(Debug)]
@@ -90,7 +85,7 @@ impl ScalarUDFImpl for BlockingPids {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let pids = cast(&args.args[0].to_array(args.number_rows)?, &DataType::Int32)?;
-        let locks = task::wait(self.client.listed_locks()).map_err(|error| sql_error(client_error(error)))?;
+        let locks = task::wait(self.client.listed_locks(false)).map_err(|error| sql_error(client_error(error)))?;
         let lists = pids.as_primitive::<Int32Type>().iter().map(|pid| Some(blocking(&locks, pid?)));
         Ok(ColumnarValue::Array(Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>(lists))))
     }

@@ -20,7 +20,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::pg_catalog::udf::{of_session, text_of, truths, wrong_argument};
 use crate::syntax::current_of::CURRENT_OF;
-use crate::transaction::row_locks;
+use crate::transaction::clause_marks;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
@@ -28,8 +28,8 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: 
         Ok(Arc::new(StringArray::from(vec![shown(cell.get().txn_id); rows])))
     });
     context.register_udf(id);
-    context.register_udf(of_session(row_locks::FUNCTION, DataType::Boolean, cell, |cell, args, rows| {
-        row_locks::take(&cell.locks, args, rows)
+    context.register_udf(of_session(clause_marks::FUNCTION, DataType::Boolean, cell, |cell, args, rows| {
+        clause_marks::take(&cell.locks, args, rows)
     }));
     context.register_udf(of_session(CURRENT_OF, DataType::Boolean, cell, current_of));
     let signature = Signature::string(1, Volatility::Volatile);

@@ -25,7 +25,7 @@ use crate::planner::query::with_true_relations;
 use crate::planner::view_relations::Reads;
 use crate::syntax::parse;
 use crate::table::permits::Purpose;
-use crate::transaction::row_locks;
+use crate::transaction::clause_marks;
 use crate::transaction::scope::ScopeCell;
 
 impl ScopeCell {
@@ -114,7 +114,7 @@ impl CatalogProvider for Database {
                 let commands = vec![PolicyCommand::Select, PolicyCommand::Update];
                 Arc::new(RowIdSchema {
                     schema: of_user(&schema)?,
-                    column: format!("{}{lock}", row_locks::COLUMN),
+                    column: format!("{}{lock}", clause_marks::COLUMN),
                     only: false,
                     system,
                     commands,

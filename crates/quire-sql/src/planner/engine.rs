@@ -23,7 +23,6 @@ use crate::transaction::joint::Hosts;
 use crate::transaction::notifications::Listeners;
 use crate::transaction::open_sessions::OpenSessions;
 use crate::transaction::references::References;
-use crate::transaction::row_queue::Turns;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::sequences::Sequences;
 
@@ -32,8 +31,7 @@ pub struct Engine {
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
     pub(crate) sequences: Arc<Sequences>,
-    pub(crate) turns: Arc<Turns>,
-    /// Who of them takes others along.
+    /// The single statements that change rows by their keys, and which of them take others along.
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) plans: Arc<Plans>,
     pub(crate) references: References,

@@ -22,7 +22,7 @@ use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
 use crate::table::permits::Purpose;
 use crate::table::row_places;
-use crate::transaction::row_locks::id_among;
+use crate::transaction::clause_marks::id_among;
 use crate::transaction::scope::ScopeCell;
 
 /// A column of what is shown: its name in the table, and the one that it is to have.

@@ -18,7 +18,7 @@ use crate::syntax::ast::{self, call};
 use crate::syntax::expressions::both;
 use crate::syntax::identifiers::{fold, missing_relation, split};
 use crate::syntax::queries;
-use crate::transaction::row_locks::{COLUMN, FUNCTION, Lock};
+use crate::transaction::clause_marks::{COLUMN, FUNCTION, Lock};
 use crate::transaction::state::Transaction;
 
 /// The statement without its locking clauses, for learning its shape.

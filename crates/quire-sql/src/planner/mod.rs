@@ -97,6 +97,7 @@ mod subquery_operators;
 mod subquery_plans;
 mod subquery_values;
 pub(crate) mod system_columns;
+pub(crate) mod table_locks;
 mod text_search_operators;
 pub(crate) mod ties;
 pub(crate) mod time_zone_casts;

@@ -101,12 +101,16 @@ impl StatementContext {
         Ok(owns_all_views && self.cell.restricted_point()?.is_none())
     }
 
-    /// 42501 unless the session's role may run a statement whose names are resolved.
-    pub(crate) async fn authorize(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let wants = if self.is_unchecked(self.cell.identity()?.current, transaction)? { vec![] } else { self.wants(statement)? };
+    /// 42501 unless the session's role may run a statement whose names are resolved. Gives what the statement needs.
+    pub(crate) async fn authorize(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Vec<Want>, SqlError> {
+        let wants = match self.wants(statement) {
+            // What is wrong with the statement, the first role is told when it runs.
+            Err(_) if self.is_unchecked(self.cell.identity()?.current, transaction)? => vec![],
+            wants => wants?,
+        };
         self.allow(&wants, transaction).await?;
         self.selected = selected(&wants);
-        Ok(())
+        Ok(wants)
     }
 
     /// What a statement needs whose names are resolved, at the current scope.

@@ -111,10 +111,10 @@ impl Session {
             }
             return Ok(had);
         }
-        let limit = self.statement.in_force().lock_timeout;
-        let wish = Wish { lock, of_transaction: name.contains("_xact_"), waits: !name.starts_with("pg_try_"), limit };
+        let (limit, deadlock_timeout) = (self.statement.in_force().lock_timeout, self.statement.in_force().deadlock_timeout);
+        let wish = Wish { lock, of_transaction: name.contains("_xact_"), waits: !name.starts_with("pg_try_"), limit, deadlock_timeout };
         let _waiting = self.listed.shared().waits_for(Wait::AdvisoryLock);
-        self.advisory_locks.take(&self.statement.engine.client, self.listed.pid, wish).await
+        self.advisory_locks.take(&self.statement.engine.client, self.locker.session, wish).await
     }
 
     /// The keys that the arguments of a call give, row by row, and whether each is of two; `None` when one is NULL.

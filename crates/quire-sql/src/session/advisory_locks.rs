@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks, StorageClient};
+use quire_client::{AdvisoryLock, ClientError, LockOutcome, LockSession, SessionLocks, StorageClient};
 use quire_kit::clock;
 
 use crate::SqlError;
@@ -35,6 +35,7 @@ pub(super) struct Wish {
     pub(super) waits: bool,
     /// The session's `lock_timeout`.
     pub(super) limit: Option<Duration>,
+    pub(super) deadlock_timeout: Duration,
 }
 
 impl AdvisoryLocks {
@@ -108,22 +109,22 @@ impl AdvisoryLocks {
     }
 
     /// Takes a lock; false when somebody else has it and the session does not want to wait.
-    pub(super) async fn take(&mut self, client: &StorageClient, pid: i32, wish: Wish) -> Result<bool, SqlError> {
+    pub(super) async fn take(&mut self, client: &StorageClient, session: LockSession, wish: Wish) -> Result<bool, SqlError> {
         if self.again(&wish) {
             return Ok(true);
         }
         // What was left of a wait that was cancelled may have ended long ago.
         let held = match self.held.take().filter(|_| self.are_held()) {
             Some(held) => held,
-            None => client.session_locks(pid).await.map_err(client_error)?,
+            None => client.session_locks(session).await.map_err(client_error)?,
         };
         let held = self.held.insert(held);
         let taken = match (wish.waits, wish.limit) {
             (false, _) => held.try_take(wish.lock).await,
-            (true, None) => held.take(wish.lock).await,
+            (true, None) => held.take(wish.lock, wish.deadlock_timeout).await,
             (true, Some(limit)) => {
                 let late = |_| SqlError::new("55P03", "canceling statement due to lock timeout");
-                clock::timeout(limit, held.take(wish.lock)).await.map_err(late)?
+                clock::timeout(limit, held.take(wish.lock, wish.deadlock_timeout)).await.map_err(late)?
             }
         };
         match taken {
@@ -132,7 +133,7 @@ impl AdvisoryLocks {
                 self.of_session.insert(wish.lock, 1);
             }
             Ok(LockOutcome::Busy) => return Ok(false),
-            Ok(LockOutcome::Deadlock) => return Err(SqlError::new("40P01", "deadlock detected")),
+            Ok(LockOutcome::Deadlock) => return Err(crate::transaction::locks::deadlock(&[])),
             Ok(LockOutcome::Full) => {
                 return Err(SqlError::new("53200", "out of shared memory").with_hint("A session has at most 10,000 advisory locks."));
             }
@@ -166,7 +167,7 @@ mod tests {
         let lock = |key| AdvisoryLock { key, is_pair: false, is_shared: false, database: quire_types::FIRST_DATABASE.0 };
         let mut locks = AdvisoryLocks { of_transaction: vec![lock(1), lock(2), lock(3)], ..AdvisoryLocks::default() };
         locks.of_session.insert(lock(1), 1);
-        assert!(locks.again(&Wish { lock: lock(1), of_transaction: false, waits: true, limit: None }));
+        assert!(locks.again(&Wish { lock: lock(1), of_transaction: false, waits: true, limit: None, deadlock_timeout: Duration::ZERO }));
         locks.keep(5);
         locks.keep(1);
         assert_eq!((locks.of_transaction(), locks.unwanted.as_slice()), (1, [lock(2), lock(3)].as_slice()));

@@ -79,8 +79,8 @@ impl Session {
         if roles.access.is_superuser(role) {
             return Ok(());
         }
-        let locks = self.statement.engine.client.listed_locks().await.map_err(client_error)?;
-        if locks.iter().any(|listed| listed.lock == snapshot_lock(lsn)) {
+        let locks = self.statement.engine.client.listed_locks(false).await.map_err(client_error)?;
+        if locks.iter().any(|listed| listed.advisory() == Some(snapshot_lock(lsn))) {
             *self.statement.cell.imported.lock() = Some(PastPoint::Lsn(lsn));
         } else if !reads_history(&roles.access, role) {
             return Err(invalid_snapshot(name).with_detail("No open transaction has exported this snapshot."));
@@ -90,9 +90,9 @@ impl Session {
 
     /// Lets other sessions import the statement's snapshot until the transaction ends.
     pub(crate) async fn export_snapshot(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let mut locks = self.statement.engine.client.session_locks(self.listed.pid).await.map_err(client_error)?;
+        let mut locks = self.statement.engine.client.session_locks(self.locker.session).await.map_err(client_error)?;
         // The lock is shared, and nobody can ask for it otherwise: it is granted at once.
-        let taken = locks.take(snapshot_lock(transaction.view().lsn)).await;
+        let taken = locks.take(snapshot_lock(transaction.view().lsn), self.statement.in_force().deadlock_timeout).await;
         taken.map_err(|lost| client_error(ClientError::Unavailable { reason: lost.to_string() }))?;
         transaction.exported.push(Arc::new(Mutex::new(locks)));
         Ok(())

@@ -33,6 +33,7 @@ use crate::syntax::routines::RoutineStatement;
 use crate::syntax::short_texts::is_short;
 use crate::syntax::source_text::SourceText;
 use crate::syntax::{bound_parameters, long_names};
+use crate::transaction::locks::Locker;
 use crate::transaction::open_sessions::{self, Entered, OpenSession};
 use crate::transaction::statement_shape::LastShapes;
 use crate::transaction::temporary_tables::TempObjects;
@@ -54,6 +55,7 @@ pub struct Session {
     pub(crate) implicit: bool,
     pub(crate) statements: Statements,
     pub(crate) advisory_locks: AdvisoryLocks,
+    pub(crate) locker: Arc<Locker>,
     /// The text of the statement under way, for the positions in errors.
     pub(crate) source: SourceText,
     shapes: LastShapes,
@@ -95,6 +97,7 @@ impl Session {
 
     fn with(statement: StatementContext, cancel: CancelHandle, listed: Entered) -> Session {
         let mut session = Session {
+            locker: Locker::new(statement.engine.client.clone(), statement.settings.clone(), listed.shared()),
             statement,
             settings_before_block: None,
             block: Block::None,
@@ -299,6 +302,9 @@ impl Session {
             Err(_) => self.fail(),
         }
         self.settle_advisory_locks().await;
+        if self.locker.is_releasing() {
+            Box::pin(self.locker.await_release()).await;
+        }
         match ended {
             Ok(response) => Ok(response.within(lifetime)),
             Err(error) => Err(self.in_users_words(error).located_in(&source)),
@@ -331,6 +337,10 @@ impl Session {
         self.leave_own_block();
         if matches!(self.block, Block::Open(_)) {
             self.block = Block::Failed;
+        }
+        // As in PostgreSQL the error releases the locks, not the ROLLBACK that follows it.
+        if let (Block::Failed, Some(savepoint)) = (&self.block, self.savepoints.last()) {
+            savepoint.transaction.locks().release_since(savepoint.mark);
         }
     }
 

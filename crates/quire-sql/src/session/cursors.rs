@@ -16,11 +16,11 @@ use crate::session::transaction_block::Block;
 use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
+use crate::transaction::clause_marks::{Lock, locking};
 use crate::transaction::cursor_places::CursorPlace;
 use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::open_sessions;
-use crate::transaction::row_locks::{Lock, locking};
 
 /// Cursors that a session may have open; each holds a plan under way.
 const CURSORS_MAX: usize = 1000;

@@ -27,7 +27,7 @@ use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
 use crate::syntax::{bound_parameters, session_calls};
 use crate::table::permits::Checked;
-use crate::transaction::row_locks::{Lock, locking};
+use crate::transaction::clause_marks::{Lock, locking};
 use crate::transaction::state::Transaction;
 
 impl Session {
@@ -140,7 +140,11 @@ impl Session {
     pub(super) async fn step(&mut self, job: Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.is_in_block = !matches!(self.block, Block::None);
         self.statement.cell.permits.replace(Checked::default());
-        let done = self.run_step(job, transaction).await;
+        let began_on = transaction.view().clone();
+        let mut done = self.run_step(job, transaction).await;
+        if done.is_ok() && transaction.has_redefined() {
+            done = Box::pin(self.statement.lock_redefined_tables(began_on, transaction)).await.and(done);
+        }
         done.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))
     }
 
@@ -151,6 +155,7 @@ impl Session {
             Job::Pg(statement) => Box::pin(self.run_own(&statement, transaction)).await,
             Job::Ready { prepared, parameters } => {
                 self.statement.allow(&prepared.wants, transaction).await?;
+                self.statement.lock_used_tables(&prepared.wants).await?;
                 if let Some(ready) = &prepared.ready
                     && let Some(response) = self.statement.run_ready(ready, &parameters, transaction).await?
                 {
@@ -194,7 +199,8 @@ impl Session {
 
     pub(super) async fn run_statement(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let mut statement = self.statement.resolve(statement)?;
-        self.statement.authorize(&statement, transaction).await?;
+        let wants = self.statement.authorize(&statement, transaction).await?;
+        self.statement.lock_used_tables(&wants).await?;
         if is_kept(&statement) {
             self.statement.settle(&mut statement, &self.statement.statement_home())?;
         }

@@ -84,14 +84,12 @@ impl Engine {
             let sequences = Arc::new(Sequences::new(client.clone()));
             let target_partitions = options.target_partitions.max(1);
             let plans = Arc::new(Plans::new());
-            let turns = Arc::default();
             let open_sessions = Arc::default();
             task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
             Ok(Arc::new(Engine {
                 client,
                 source,
                 sequences,
-                turns,
                 hosts: Arc::default(),
                 plans,
                 references: References::default(),

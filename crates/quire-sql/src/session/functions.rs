@@ -13,8 +13,8 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use quire_types::{
-    ArgumentDef, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionDef, FunctionType, Isolation, Need, Rights, RightsTarget, RoleId, SqlType,
-    TypeId, concatenated, is_range, with_few_buffers,
+    ArgumentDef, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId, SqlType, TypeId,
+    concatenated, is_range, with_few_buffers,
 };
 
 use crate::base::result::{Notice, OutputColumn, WireType};
@@ -202,27 +202,25 @@ impl Session {
         }
     }
 
-    /// Has a transaction for as long as a function runs in it. Gives its isolation level.
-    fn enter_call(&mut self, acting: Option<RoleId>, mut transaction: Transaction, is_procedure: bool) -> Isolation {
+    /// Has a transaction for as long as a function runs in it. Gives whether another function had it before.
+    fn enter_call(&mut self, acting: Option<RoleId>, mut transaction: Transaction, is_procedure: bool) -> bool {
         *self.statement.cell.acting.lock() = acting;
-        let isolation = transaction.isolation;
+        let was_within = transaction.is_within_statement;
         if !is_procedure {
-            // A newer snapshot would hide from certification what others have changed since the statement around it read its rows.
-            transaction.isolation = Isolation::RepeatableRead;
-            transaction.queried = true;
+            (transaction.is_within_statement, transaction.queried) = (true, true);
         }
         self.statement.cell.set(transaction.scope());
         self.block = Block::Open(Box::new(transaction));
         self.apply_settings();
-        isolation
+        was_within
     }
 
     /// The transaction with what the function did in it.
-    fn leave_call<T>(&mut self, isolation: Isolation, ran: Result<T, SqlError>) -> Result<(T, Transaction), SqlError> {
+    fn leave_call<T>(&mut self, was_within: bool, ran: Result<T, SqlError>) -> Result<(T, Transaction), SqlError> {
         self.release_rows();
         match std::mem::replace(&mut self.block, Block::None) {
             Block::Open(mut transaction) => {
-                transaction.isolation = isolation;
+                transaction.is_within_statement = was_within;
                 ran.map(|ran| (ran, *transaction))
             }
             Block::None | Block::Failed => Err(ran.err().unwrap_or_else(|| SqlError::internal("a function lost its transaction"))),
@@ -382,9 +380,9 @@ impl RunFunctions for Session {
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(ArrayRef, Transaction), SqlError>> {
         async move {
-            let isolation = self.enter_call(acting, transaction, call.function.is_procedure());
+            let was_within = self.enter_call(acting, transaction, call.function.is_procedure());
             let given = self.run_rows(&call).await;
-            self.leave_call(isolation, given)
+            self.leave_call(was_within, given)
         }
         .boxed()
     }
@@ -396,7 +394,7 @@ impl RunFunctions for Session {
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(Triggered, Transaction), SqlError>> {
         async move {
-            let isolation = self.enter_call(acting, transaction, false);
+            let was_within = self.enter_call(acting, transaction, false);
             let _within = WithinTrigger::of(&self.statement.cell);
             let (before, set) = self.assume(&fired.function);
             let ran = match set {
@@ -404,7 +402,7 @@ impl RunFunctions for Session {
                 Err(error) => Err(error),
             };
             self.resume(&fired.function, before);
-            self.leave_call(isolation, ran)
+            self.leave_call(was_within, ran)
         }
         .boxed()
     }

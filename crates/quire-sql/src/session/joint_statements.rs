@@ -5,50 +5,43 @@ use std::time::Duration;
 
 use datafusion::sql::sqlparser::ast::{Expr, Statement};
 use futures::FutureExt;
+use quire_client::IfLocked;
 use quire_kit::clock;
-use quire_types::{Isolation, Outcome};
+use quire_types::Outcome;
 use quire_walk::visit_expressions;
 
 use crate::SqlError;
-use crate::base::errors::{client_error, is_retryable};
+use crate::base::errors::is_retryable;
+use crate::dml::named_rows::NamedRows;
 use crate::dml::prepared_point::says_now;
 use crate::dml::response::Response;
-use crate::dml::triggers::has_triggers;
+use crate::session::attempts::wanted_ahead;
+use crate::session::commit::send;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
-use crate::transaction::joint::{Guest, Host, Part, Verdict};
+use crate::transaction::joint::{Guest, Host, Part, Verdict, WAIT_MAX};
 use crate::transaction::open_sessions::Wait;
-use crate::transaction::row_queue::{ChangedRows, WAIT_MAX};
 use crate::transaction::state::Transaction;
 
 /// For all guests together: a cancel cannot take back what has run.
 const GUESTS_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Session {
-    /// Whether a statement outside a block has to wait for its rows, and is likely to do nothing but change them.
-    pub(super) fn may_join(&self, job: &Job, changed: &ChangedRows) -> bool {
-        if !self.statement.engine.turns.is_taken(changed) {
-            return false;
-        }
-        let set = self.statement.in_force();
-        let is_usual = set.isolation == Isolation::ReadCommitted && !set.read_only && set.as_of.is_none();
-        let is_patient = set.lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
-        let has_its_own = self.temp.schema.is_some() || self.advisory_locks.are_held();
-        let is_plain_table = self.statement.latest_view().is_some_and(|view| {
-            view.catalog.tables.get(&changed.table).is_some_and(|table| table.stands_alone() && !has_triggers(table, &view.catalog))
-        });
+    /// Whether a statement outside a block that names its rows is likely to do nothing but change them.
+    pub(super) fn may_join(&self, job: &Job) -> bool {
+        let is_patient = self.statement.in_force().lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
         let is_plain_job = match job {
             Job::Statement(statement) => computes_little(statement),
             Job::Ready { .. } => true,
             Job::Pg(_) => false,
         };
-        is_usual && is_patient && !has_its_own && is_plain_table && is_plain_job
+        is_patient && !self.advisory_locks.are_held() && is_plain_job
     }
 
     /// Runs it together with others. `None` when nothing has come of that: it is to run alone.
-    pub(super) async fn jointly(&mut self, job: &Job, changed: &ChangedRows) -> Result<Option<Response>, SqlError> {
-        let done = match self.statement.engine.hosts.join(changed.rows()) {
-            Part::Host(host) => self.as_host(host, job, changed).await,
+    pub(super) async fn jointly(&mut self, job: &Job, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
+        let done = match self.statement.engine.hosts.join(&rows.names) {
+            Part::Host(host) => self.as_host(host, job, rows).await,
             Part::Guest(guest) => self.as_guest(guest, job).await,
         };
         self.end_cursors(matches!(done, Ok(Some(_))));
@@ -58,10 +51,11 @@ impl Session {
         done
     }
 
-    async fn as_host(&mut self, mut host: Host, job: &Job, changed: &ChangedRows) -> Result<Option<Response>, SqlError> {
-        let _turns = self.turns(Some(changed), |_| false).await?;
+    async fn as_host(&mut self, mut host: Host, job: &Job, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
+        let locks = self.locker.begin();
+        locks.0.take_before_snapshot(&wanted_ahead(rows, &locks.0), IfLocked::WaitAhead).await?;
         host.close();
-        let mut transaction = self.new_transaction(self.snapshot().await?);
+        let mut transaction = self.new_transaction(self.snapshot().await?).with_locks(locks);
         self.statement.cell.set(transaction.scope());
         let response = match self.step(job.clone(), &mut transaction).await {
             Err(error) if is_retryable(&error) => return Ok(None),
@@ -77,7 +71,7 @@ impl Session {
         let (transaction, guests) = host.pass_round(transaction, clock::sleep(GUESTS_TIME_MAX)).await;
         let client = self.statement.engine.client.clone();
         let verdict = match transaction.has_changes() {
-            true => transaction.into_commit().map(|commit| async move { client.commit(commit).await }.boxed())?,
+            true => async move { send(&client, &transaction).await }.boxed(),
             false => std::future::ready(Ok(Outcome::Committed(transaction.view().lsn))).boxed(),
         };
         let (verdict, _committing) = (verdict.shared(), self.cancel.committing());
@@ -119,7 +113,7 @@ impl Session {
 
 /// Why the log has refused them all, each learns by itself: it may be for another's rights.
 async fn if_committed(verdict: Verdict, response: Response) -> Result<Option<Response>, SqlError> {
-    Ok(verdict.await.map_err(client_error)?.committed().map(|_| response))
+    Ok(verdict.await?.committed().map(|_| response))
 }
 
 /// No subquery, and no call that could take long or do anything.

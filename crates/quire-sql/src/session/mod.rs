@@ -5,6 +5,8 @@ pub(crate) mod advisory_locks;
 pub(crate) mod analysis;
 pub(crate) mod as_of;
 mod assigned_parameters;
+mod attempts;
+mod commit;
 mod condition_parameters;
 pub(crate) mod connection;
 pub(crate) mod copy_from_stdin;

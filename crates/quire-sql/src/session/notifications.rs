@@ -57,7 +57,7 @@ impl Session {
 
     pub(crate) fn notify(&self, channel: &Ident, payload: Option<String>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let told = notification(&self.statement.cell, fold(channel), payload.unwrap_or_default())?;
-        transaction.notifications.push(told);
+        transaction.notifications.push_back(told);
         Ok(Response::Complete("NOTIFY".into()))
     }
 
@@ -76,7 +76,7 @@ impl Session {
             }
             other => other,
         };
-        transaction.notifications.append(&mut self.statement.cell.saying.lock());
+        transaction.notifications.extend(self.statement.cell.saying.lock().drain(..));
         Ok(response)
     }
 

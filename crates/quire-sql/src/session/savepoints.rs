@@ -1,7 +1,7 @@
 //! Savepoints: a block's state as it was, to go back to.
 //!
-//! A savepoint is a copy of the transaction, so that going back is forgetting: nothing of a transaction is anywhere else before it commits
-//! (segments that it uploaded in between stay as orphans). Rows are shared between the copies.
+//! A savepoint is a copy of the transaction, so that going back is forgetting: but for its locks, nothing of a transaction is anywhere
+//! else before it commits (segments that it uploaded in between stay as orphans). Rows are shared between the copies.
 
 use std::sync::Arc;
 
@@ -43,7 +43,8 @@ impl Session {
         let cursors = self.statement.cursors.lock().iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
         let settings = self.statement.settings.lock().clone();
         let advisory_locks = self.advisory_locks.of_transaction();
-        self.savepoints.push(Savepoint { name, transaction, settings, cursors, advisory_locks });
+        let mark = transaction.locks().new_mark();
+        self.savepoints.push(Savepoint { name, transaction, settings, cursors, advisory_locks, mark });
         Ok(())
     }
 
@@ -69,7 +70,8 @@ impl Session {
     /// The block as it was at a savepoint, which stays.
     pub(crate) fn go_back_to(&mut self, at: usize) {
         self.savepoints.truncate(at + 1);
-        let Savepoint { transaction, settings, cursors, advisory_locks, .. } = &self.savepoints[at];
+        let Savepoint { transaction, settings, cursors, advisory_locks, mark, .. } = &self.savepoints[at];
+        transaction.locks().release_since(*mark);
         self.advisory_locks.keep(*advisory_locks);
         self.block = Block::Open(Box::new(transaction.clone()));
         self.statement.settings.lock().restore(settings.clone());

@@ -48,6 +48,8 @@ pub(crate) struct Savepoint {
     pub(crate) cursors: Vec<(String, Weak<CursorRows>)>,
     /// Advisory locks that the transaction had.
     pub(crate) advisory_locks: usize,
+    /// The mark of the other locks that the transaction has taken since.
+    pub(crate) mark: u64,
 }
 
 /// What a failed block accepts: its end, and going back to before the failure.

@@ -95,7 +95,7 @@ impl Session {
             Some(view) => view,
             None => self.snapshot().await?,
         };
-        Ok(self.new_transaction(view))
+        Ok(self.new_transaction(view).with_locks(self.locker.begin()))
     }
 
     pub(crate) fn open_block(&mut self, transaction: Transaction) {

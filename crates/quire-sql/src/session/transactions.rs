@@ -8,19 +8,17 @@ use quire_client::View;
 use quire_types::{Isolation, TEMPLATE_DATABASE};
 
 use crate::SqlError;
-use crate::base::errors::{client_error, is_retryable, outcome_error};
+use crate::base::errors::{client_error, is_retryable};
 use crate::dml::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::session::transaction_block::Block;
 use crate::syntax::pg_statement::PgStatement;
-use crate::transaction::open_sessions::Wait;
-use crate::transaction::row_queue::{ChangedRows, RowKey, Turn};
 use crate::transaction::state::Transaction;
 
-/// Fresh snapshots that a single statement is tried on before its client is told of the conflict. From the second on it has its turn with the table:
-/// only other nodes and transactions in blocks can still come first.
+/// Fresh snapshots that a single statement is tried on before its client is told of the conflict. Locks leave few conflicts: those of
+/// definitions, of the higher isolation levels, and of a log below level 7.
 const ATTEMPTS_MAX: usize = 100;
 
 impl Session {
@@ -34,57 +32,86 @@ impl Session {
             return Err(SqlError::aborted_block());
         }
         self.begin_shared().await?;
-        if let Block::Open(_) = &self.block {
-            let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { unreachable!("just matched") };
-            self.write_out(Before::Statement, &mut transaction).await?;
-            if transaction.isolation == Isolation::ReadCommitted || !transaction.queried {
-                let turns = self.turns(self.to_change(&job).as_ref(), |row| transaction.has_turn(row)).await?;
-                turns.into_iter().for_each(|turn| transaction.keep_turn(turn));
-                let at_hand = match &job {
-                    Job::Ready { prepared, parameters } if transaction.queried && transaction.as_of.is_none() => {
-                        prepared.ready.as_ref().and_then(|ready| self.statement.view_at_hand(ready, parameters, &transaction))
-                    }
-                    _ => None,
-                };
-                match at_hand {
-                    Some(view) => transaction.borrow(view)?,
-                    None => transaction.refresh(self.snapshot_at(transaction.as_of).await?)?,
-                }
-                transaction.queried = true;
+        match std::mem::replace(&mut self.block, Block::Failed) {
+            Block::Open(mut transaction) => {
+                let response = self.run_in_block(&job, &mut transaction).await?;
+                self.block = Block::Open(transaction);
+                Ok(response)
             }
-            self.statement.cell.set(transaction.scope());
-            let response = self.step(job, &mut transaction).await?;
-            self.block = Block::Open(transaction);
-            return Ok(response);
+            block => {
+                self.block = block;
+                self.run_alone(job).await
+            }
         }
-        let changed = self.to_change(&job);
-        if let Some(changed) = changed.as_ref().filter(|changed| self.may_join(&job, changed))
-            && let Some(response) = Box::pin(self.jointly(&job, changed)).await?
+    }
+
+    async fn run_in_block(&mut self, job: &Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        self.write_out(Before::Statement, transaction).await?;
+        let outer_may_restart = transaction.may_restart;
+        transaction.may_restart = !transaction.is_repeatable() || !transaction.queried;
+        if transaction.may_restart {
+            let rows = if transaction.is_repeatable() || transaction.read_only { None } else { self.named_rows(job, Some(transaction)) };
+            let locked = self.lock_ahead(rows.as_ref(), transaction.locks()).await?;
+            if transaction.is_within_statement {
+                if let Some(newest) = transaction.locks().newest(transaction.view().lsn) {
+                    transaction.refresh(self.statement.of_database(&newest)?)?;
+                }
+            } else if let Some(view) = locked {
+                transaction.refresh(view)?;
+            } else if let Some(view) = self.view_at_hand(job, transaction) {
+                transaction.borrow(view)?;
+            } else {
+                transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
+            }
+            transaction.queried = true;
+        }
+        let response = self.attempts(job, transaction).await?;
+        transaction.may_restart = outer_may_restart;
+        Ok(response)
+    }
+
+    fn view_at_hand(&self, job: &Job, transaction: &Transaction) -> Option<Arc<View>> {
+        let Job::Ready { prepared, parameters } = job else { return None };
+        let ready = prepared.ready.as_ref().filter(|_| transaction.queried && transaction.as_of.is_none())?;
+        self.statement.view_at_hand(ready, parameters, transaction)
+    }
+
+    async fn run_alone(&mut self, job: Job) -> Result<Response, SqlError> {
+        let set = self.statement.in_force();
+        let locks_ahead = set.isolation == Isolation::ReadCommitted && !set.read_only && set.as_of.is_none();
+        let rows = if locks_ahead { self.named_rows(&job, None) } else { None };
+        let announced = rows.as_ref().map(|rows| self.statement.engine.hosts.announce(&rows.names));
+        if let Some(rows) = rows.as_ref().filter(|_| announced.as_ref().is_some_and(|announced| announced.is_contended))
+            && self.may_join(&job)
+            && let Some(response) = Box::pin(self.jointly(&job, rows)).await?
         {
             return Ok(response);
         }
-        let _turns = self.turns(changed.as_ref(), |_| false).await?;
-        let mut table_turn = None;
-        let as_of = self.statement.in_force().as_of;
         let mut early = match &job {
-            Job::Ready { prepared, .. } if as_of.is_none() => prepared.ready.as_ref().and_then(|ready| self.statement.early_view(ready)),
+            Job::Ready { prepared, .. } if set.as_of.is_none() => {
+                prepared.ready.as_ref().and_then(|ready| self.statement.early_view(ready))
+            }
             Job::Ready { .. } | Job::Statement(_) | Job::Pg(_) => None,
         };
         let mut attempt = 1;
         loop {
-            let is_early = early.is_some();
+            let (locks, is_early) = (self.locker.begin(), early.is_some());
             let view = match early.take() {
                 Some(view) => view,
-                None => self.snapshot_at(as_of).await?,
+                None => match self.lock_ahead(rows.as_ref(), &locks.0).await? {
+                    Some(view) => view,
+                    None => self.snapshot_at(set.as_of).await?,
+                },
             };
-            let mut transaction = self.new_transaction(view.clone());
+            let mut transaction = self.new_transaction(view.clone()).with_locks(locks);
+            transaction.may_restart = true;
             if is_early {
                 transaction.borrow(view)?;
+                transaction.locks().leave_keys_to_commit();
             }
-            self.statement.cell.set(transaction.scope());
             // COPY FROM STDIN commits when its data has come: it cannot be run again from here.
             let streams = matches!(&job, Job::Pg(statement) if matches!(statement.as_ref(), PgStatement::Copy(copy) if copy.is_in()));
-            let result = match self.step(job.clone(), &mut transaction).await {
+            let result = match self.attempts(&job, &mut transaction).await {
                 Ok(Response::CopyIn(copy)) => return Ok(Response::CopyIn(Box::new(copy.owning(transaction)))),
                 Ok(response) => self.commit(transaction).await.map(|()| response),
                 Err(error) => Err(error),
@@ -92,18 +119,13 @@ impl Session {
             // Its functions may have left some open.
             self.end_cursors(result.is_ok());
             match result {
-                Err(error) if is_early && !matches!(error.code, "08007" | "53100" | "58030") => {
+                Err(error) if is_early && !matches!(error.code, "08007" | "53100" | "58030" | "55P03" | "40P01") => {
                     tracing::debug!(%error, "statement failed on the latest snapshot, trying again on a fresh one");
                     self.statement.notices.clear();
                 }
                 Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX && !streams => {
                     tracing::debug!(attempt, %error, "statement lost to another transaction, trying again on a fresh snapshot");
                     self.statement.notices.clear();
-                    if table_turn.is_none()
-                        && let Some(table) = self.to_change(&job).map(|changed| changed.table)
-                    {
-                        table_turn = self.statement.engine.turns.with_table(table, self.statement.in_force().lock_timeout).await?;
-                    }
                     attempt += 1;
                     self.statement.work.retries += 1;
                 }
@@ -121,28 +143,6 @@ impl Session {
         Ok(())
     }
 
-    /// What a job changes, as far as it tells before it runs.
-    fn to_change(&self, job: &Job) -> Option<ChangedRows> {
-        let changed = match job {
-            Job::Ready { prepared, parameters } => prepared.ready.as_ref()?.changed_row(parameters),
-            Job::Statement(statement) => self.statement.changed_rows(statement),
-            Job::Pg(_) => None,
-        };
-        // Whoever may not change rows does not hold up those who may.
-        changed.filter(|changed| self.statement.may_change(changed.table))
-    }
-
-    /// The turns with the rows that it changes, but for those that the transaction has. To be had before its snapshot.
-    pub(super) async fn turns(&self, changed: Option<&ChangedRows>, has: impl Fn(RowKey) -> bool) -> Result<Vec<Turn>, SqlError> {
-        match changed {
-            Some(changed) => {
-                let _waiting = self.listed.shared().waits_for(Wait::Row);
-                self.statement.engine.turns.with(changed, has, self.statement.in_force().lock_timeout).await
-            }
-            None => Ok(vec![]),
-        }
-    }
-
     pub(crate) async fn snapshot(&self) -> Result<Arc<View>, SqlError> {
         let view = self.statement.engine.client.snapshot().await.map_err(client_error)?;
         self.statement.of_database(&view)
@@ -151,7 +151,7 @@ impl Session {
     /// Puts the statement to be analysed into the scope it will run in (or one like it).
     pub(crate) async fn enter_scope(&mut self) -> Result<(), SqlError> {
         match &mut self.block {
-            Block::Open(transaction) if transaction.isolation == Isolation::ReadCommitted || !transaction.queried => {
+            Block::Open(transaction) if !transaction.is_within_statement && (!transaction.is_repeatable() || !transaction.queried) => {
                 let as_of = transaction.as_of;
                 let view = self.snapshot_at(as_of).await?;
                 let Block::Open(transaction) = &mut self.block else { unreachable!("just matched") };
@@ -176,49 +176,5 @@ impl Session {
         transaction.read_as_of(set.as_of);
         transaction.roles_only = self.statement.cell.database() == TEMPLATE_DATABASE.0;
         transaction
-    }
-
-    pub(crate) async fn commit(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
-        if transaction.deferred.is_waiting() {
-            let checked = Box::pin(self.statement.check_deferred(None, &mut transaction)).await;
-            checked.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))?;
-        }
-        let said = std::mem::take(&mut transaction.said);
-        let listens = if said.is_empty() { None } else { Some(Box::pin(self.begin_listening(said)).await?) };
-        let committed = match transaction.has_changes() {
-            true => Box::pin(self.commit_changes(transaction)).await,
-            false => {
-                self.temp = transaction.temp();
-                Ok(())
-            }
-        };
-        self.end_listening(listens, committed.is_ok());
-        committed
-    }
-
-    async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
-        self.write_out(Before::Commit, &mut transaction).await?;
-        let temp = transaction.temp();
-        if self.advisory_locks.are_held() {
-            // What they guarded while the statement ran, they must still guard.
-            Box::pin(self.confirm_advisory_locks()).await?;
-        }
-        let catalog = transaction.catalog().clone();
-        let _turns = transaction.turns();
-        transaction.settle_sequences(&self.statement.cell.own_sequences().lock());
-        let told = transaction.tell();
-        let commit = transaction.into_commit()?;
-        let _committing = self.cancel.committing();
-        let outcome = self.statement.engine.client.commit(commit).await.map_err(client_error)?;
-        match outcome.committed() {
-            Some(lsn) => {
-                self.temp = temp;
-                if !told.is_empty() {
-                    Box::pin(self.hear_own(&told, lsn)).await;
-                }
-                Ok(())
-            }
-            None => Err(outcome_error(&outcome, |id| catalog.tables.get(&id).cloned())),
-        }
     }
 }

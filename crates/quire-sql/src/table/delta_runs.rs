@@ -267,6 +267,7 @@ mod tests {
             version: 1,
             columns: vec![ColumnDef { nullable: false, ..ColumnDef::new(ColumnId(1), "a", SqlType::Int8) }],
             next_column_id: ColumnId(2),
+            earlier: Default::default(),
             constraints: vec![ConstraintDef::new("t_pkey", ConstraintKind::PrimaryKey(vec![ColumnId(1)]))],
             clustering: vec![ColumnId(1)],
             row_security: Default::default(),

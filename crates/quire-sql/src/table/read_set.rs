@@ -57,6 +57,11 @@ impl ReadsOf {
         self.with(|of| of.whole)
     }
 
+    /// Whether anything of it was read.
+    pub(crate) fn has_read(&self) -> bool {
+        self.with(|of| of.whole || !of.rows.is_empty() || !of.absent.is_empty())
+    }
+
     /// All of it is read.
     pub(crate) fn note_whole(&self) {
         self.with(|of| *of = OfTable { version: of.version, whole: true, ..OfTable::default() });

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use quire_types::{ConstraintDef, Deferrable, TableId, TriggerDef};
+use imbl::Vector;
+use quire_types::{ConstraintDef, Deferrable, TableId, TriggerDef, compact};
 
 use crate::transaction::row_events::RowEvents;
 
@@ -20,7 +22,7 @@ pub(crate) struct Deferred {
     named: BTreeMap<Key, bool>,
     pub(crate) waiting: BTreeMap<Key, Waiting>,
     /// Constraint triggers that are still to fire, in order.
-    fired: Vec<(Arc<TriggerDef>, RowEvents)>,
+    fired: Vector<(Arc<TriggerDef>, RowEvents)>,
 }
 
 /// What a constraint will have to look at: keys, in the order of its columns.
@@ -32,6 +34,31 @@ pub(crate) struct Waiting {
     pub(crate) gone: Vec<RecordBatch>,
     /// New rows have them.
     pub(crate) added: Vec<RecordBatch>,
+}
+
+impl Waiting {
+    pub(crate) fn add(&mut self, more: Waiting) {
+        append(&mut self.pointed, more.pointed);
+        append(&mut self.gone, more.gone);
+        append(&mut self.added, more.added);
+    }
+}
+
+/// Adds batches to others. Small ones become one, so that a transaction of many statements has few, and a copy of it stays cheap.
+fn append(batches: &mut Vec<RecordBatch>, more: Vec<RecordBatch>) {
+    const JOINED_ROWS_MAX: usize = 16_384;
+    for mut last in more {
+        while let Some(before) = batches.last()
+            && before.num_rows() <= 2 * last.num_rows()
+            && before.num_rows() + last.num_rows() <= JOINED_ROWS_MAX
+            && before.schema() == last.schema()
+            && let Ok(joined) = concat_batches(&last.schema(), [before, &last]).and_then(|joined| compact(&joined))
+        {
+            batches.pop();
+            last = joined;
+        }
+        batches.push(last);
+    }
 }
 
 impl Deferred {
@@ -52,15 +79,15 @@ impl Deferred {
     /// A trigger is to fire for rows.
     pub(crate) fn fires(&mut self, trigger: &Arc<TriggerDef>, events: RowEvents) {
         if events.rows() > 0 {
-            self.fired.push((trigger.clone(), events));
+            self.fired.push_back((trigger.clone(), events));
         }
     }
 
     /// The triggers that are to fire now: all, or those of these constraints.
     pub(crate) fn take_fired(&mut self, keys: Option<&[Key]>) -> Vec<(Arc<TriggerDef>, RowEvents)> {
         let is_meant = |trigger: &TriggerDef| keys.is_none_or(|keys| keys.contains(&(trigger.table, trigger.name.clone())));
-        let (now, later) = std::mem::take(&mut self.fired).into_iter().partition(|(trigger, _)| is_meant(trigger));
-        self.fired = later;
+        let (now, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.fired).into_iter().partition(|(trigger, _)| is_meant(trigger));
+        self.fired = later.into();
         now
     }
 
@@ -71,17 +98,17 @@ impl Deferred {
 
     /// New rows of the table point at keys.
     pub(crate) fn pointed(&mut self, table: TableId, name: &str, keys: Vec<RecordBatch>) {
-        self.waiting.entry((table, name.to_string())).or_default().pointed.extend(keys);
+        append(&mut self.waiting.entry((table, name.to_string())).or_default().pointed, keys);
     }
 
     /// Keys that rows of the table may point at are gone.
     pub(crate) fn gone(&mut self, table: TableId, name: &str, keys: RecordBatch) {
-        self.waiting.entry((table, name.to_string())).or_default().gone.push(keys);
+        append(&mut self.waiting.entry((table, name.to_string())).or_default().gone, vec![keys]);
     }
 
     /// New rows of the table have keys.
     pub(crate) fn added(&mut self, table: TableId, name: &str, keys: Vec<RecordBatch>) {
-        self.waiting.entry((table, name.to_string())).or_default().added.extend(keys);
+        append(&mut self.waiting.entry((table, name.to_string())).or_default().added, keys);
     }
 
     pub(crate) fn is_waiting(&self) -> bool {

@@ -1,31 +1,57 @@
-//! Joint transactions: statements that wait for their turns with the same rows are committed as one.
+//! Joint transactions: single statements of one node that wait for the locks on the same rows are committed as one.
 //!
-//! A turn lasts for a snapshot and a commit, which take several times as long as the statement. So the first to wait is the host of those that come
-//! while it does. In its turn it takes one snapshot, after all of them have begun, and runs; then each guest runs in the transaction as the one
+//! A lock is held for a snapshot and a commit, which take several times as long as the statement. So the first to wait is the host of those that come
+//! while it does. Once it has the locks it takes one snapshot, after all of them have begun, and runs; then each guest runs in the transaction as the one
 //! before left it. Nobody's client hears anything before the log has decided. Who fails, is late, or has lost with the others runs again alone.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use quire_client::ClientError;
 use quire_kit::clock;
-use quire_types::Outcome;
+use quire_types::{LockName, Outcome};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::transaction::row_queue::{RowKey, WAIT_MAX};
+use crate::SqlError;
 use crate::transaction::state::Transaction;
 
+/// A guest waits so long for its host. Then it waits for the locks itself, where others can see it wait.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Of one host; the next to come is another's.
 const GUESTS_MAX: usize = 32;
 
 /// What the log says of the transaction. Whoever waits for it asks: the host's client may be gone.
-pub(crate) type Verdict = Shared<BoxFuture<'static, Result<Outcome, ClientError>>>;
+pub(crate) type Verdict = Shared<BoxFuture<'static, Result<Outcome, SqlError>>>;
 
-/// The hosts of a compute node that still wait, by their rows.
+/// The single statements of a compute node that change rows by their keys.
 #[derive(Default)]
-pub(crate) struct Hosts(Mutex<HashMap<Vec<RowKey>, mpsc::Sender<oneshot::Sender<Offer>>>>);
+pub(crate) struct Hosts {
+    /// The hosts that still wait, by their rows.
+    waiting: Mutex<HashMap<Vec<LockName>, mpsc::Sender<oneshot::Sender<Offer>>>>,
+    /// How many statements under way change each row.
+    announced: Mutex<HashMap<LockName, usize>>,
+}
+
+/// A statement that changes rows, for as long as it is under way.
+pub(crate) struct Announced {
+    rows: Vec<LockName>,
+    hosts: Arc<Hosts>,
+    /// Another statement was under way with one of the rows.
+    pub(crate) is_contended: bool,
+}
+
+impl Drop for Announced {
+    fn drop(&mut self) {
+        let mut announced = self.hosts.announced.lock();
+        for row in &self.rows {
+            if let Some(count) = announced.remove(row).filter(|count| *count > 1) {
+                announced.insert(*row, count - 1);
+            }
+        }
+    }
+}
 
 /// What a statement is to the others.
 pub(crate) enum Part {
@@ -34,9 +60,16 @@ pub(crate) enum Part {
 }
 
 impl Hosts {
+    pub(crate) fn announce(self: &Arc<Self>, rows: &[LockName]) -> Announced {
+        let mut announced = self.announced.lock();
+        let is_contended = rows.iter().any(|row| announced.contains_key(row));
+        rows.iter().for_each(|row| *announced.entry(*row).or_default() += 1);
+        Announced { rows: rows.to_vec(), hosts: self.clone(), is_contended }
+    }
+
     /// For a statement that changes these rows.
-    pub(crate) fn join(self: &Arc<Self>, rows: &[RowKey]) -> Part {
-        let mut hosts = self.0.lock();
+    pub(crate) fn join(self: &Arc<Self>, rows: &[LockName]) -> Part {
+        let mut hosts = self.waiting.lock();
         let (guest, offer) = oneshot::channel();
         if hosts.get(rows).is_some_and(|host| host.try_send(guest).is_ok()) {
             return Part::Guest(Guest(offer));
@@ -47,9 +80,9 @@ impl Hosts {
     }
 }
 
-/// The statement that has the turns and the snapshot for all.
+/// The statement that has the locks and the snapshot for all.
 pub(crate) struct Host {
-    rows: Vec<RowKey>,
+    rows: Vec<LockName>,
     guests: mpsc::Receiver<oneshot::Sender<Offer>>,
     hosts: Arc<Hosts>,
 }
@@ -57,7 +90,7 @@ pub(crate) struct Host {
 impl Host {
     /// Lets in no more. Before the snapshot is asked for: it must have what was acknowledged before any of them began.
     pub(crate) fn close(&mut self) {
-        let mut hosts = self.hosts.0.lock();
+        let mut hosts = self.hosts.waiting.lock();
         self.guests.close();
         if hosts.get(&self.rows).is_some_and(mpsc::Sender::is_closed) {
             hosts.remove(&self.rows);
@@ -131,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    const ROWS: [RowKey; 1] = [(TableId(1), 0, 7)];
+    const ROWS: [LockName; 1] = [LockName::Key(TableId(1), 7)];
 
     fn host(hosts: &Arc<Hosts>) -> Host {
         let Part::Host(host) = hosts.join(&ROWS) else { panic!("a guest") };
@@ -177,7 +210,7 @@ mod tests {
         let failing = async { failed.offer().await.is_some() };
         let found = tokio::join!(hosting, adds(first, 1), failing, adds(second, 2), slow, adds(left, 3));
         assert_eq!(found, (12, true, true, true, false, false));
-        assert!(hosts.0.lock().is_empty());
+        assert!(hosts.waiting.lock().is_empty());
     }
 
     #[tokio::test]
@@ -199,6 +232,6 @@ mod tests {
         drop((first, full));
         guest(&hosts);
         drop(last);
-        assert!(hosts.0.lock().is_empty());
+        assert!(hosts.waiting.lock().is_empty());
     }
 }

@@ -1,5 +1,7 @@
 //! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
 
+pub(crate) mod clause_marks;
+mod commit;
 pub(crate) mod cursor_places;
 pub(crate) mod cursor_rows;
 pub(crate) mod databases;
@@ -9,6 +11,8 @@ pub(crate) mod earlier_rights;
 pub(crate) mod ephemeral_relations;
 pub(crate) mod identity;
 pub(crate) mod joint;
+mod locked_rows;
+pub(crate) mod locks;
 pub(crate) mod named_statements;
 pub(crate) mod notifications;
 pub(crate) mod old_snapshots;
@@ -20,11 +24,11 @@ pub(crate) mod references;
 pub(crate) mod restricted_settings;
 pub(crate) mod row_events;
 pub(crate) mod row_locks;
-pub(crate) mod row_queue;
 pub(crate) mod scope;
 mod sequence_blocks;
 pub(crate) mod sequences;
 pub(crate) mod state;
 pub(crate) mod statement_shape;
 pub(crate) mod statement_totals;
+pub(crate) mod table_locks;
 pub(crate) mod temporary_tables;

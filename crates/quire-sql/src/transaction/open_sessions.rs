@@ -92,8 +92,9 @@ pub(crate) struct OpenSession {
 pub(crate) enum Wait {
     Client,
     AdvisoryLock,
-    /// Its turn with a row that another session of the node changes.
+    /// The transaction that has locked a row or a key.
     Row,
+    Table,
     /// A majority of the storage nodes.
     Commit,
     Sleep,
@@ -105,7 +106,8 @@ impl Wait {
         match self {
             Wait::Client => ("Client", "ClientRead"),
             Wait::AdvisoryLock => ("Lock", "advisory"),
-            Wait::Row => ("Lock", "tuple"),
+            Wait::Row => ("Lock", "transactionid"),
+            Wait::Table => ("Lock", "relation"),
             Wait::Commit => ("IPC", "SyncRep"),
             Wait::Sleep => ("Timeout", "PgSleep"),
         }

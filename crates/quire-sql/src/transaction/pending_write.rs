@@ -8,7 +8,7 @@ use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{KeyAssert, RowId, RowIds, RowSet, SegmentMeta, TableId, TableWrite, bytes_of_rows, compact};
+use quire_types::{KeyAssert, Lsn, RowId, RowIds, RowSet, SegmentMeta, TableId, TableWrite, WriteCheckedAt, bytes_of_rows, compact};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -24,6 +24,47 @@ const JOINED_ROWS_MAX: usize = 16_384;
 /// The bytes of a joined batch: joining copies the rows, and a long constant once for each of them.
 const JOINED_BYTES_MAX: usize = 4 << 20;
 
+/// Deleted rows that a commit lists; more go as a bitmap, where the log takes one.
+const LISTED_ROWS_MAX: u64 = 4096;
+
+/// Keys that a commit claims, each with the LSN of the view on which it was checked.
+#[derive(Clone, Default)]
+pub(crate) struct Claims {
+    pub(super) named: Vector<(KeyAssert, Lsn)>,
+    /// They are too many to name; the oldest LSN.
+    all: Option<Lsn>,
+}
+
+impl Claims {
+    pub(super) fn is_empty(&self) -> bool {
+        self.named.is_empty() && self.all.is_none()
+    }
+
+    fn add(&mut self, count: usize, keys: impl FnOnce() -> Result<Vec<KeyAssert>, SqlError>, checked_at: Lsn) -> Result<(), SqlError> {
+        if self.all.is_some() || self.named.len() + count > KEYS_MAX {
+            let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
+            self.all = named.chain(self.all).chain([checked_at]).min();
+        } else {
+            self.named.extend(keys()?.into_iter().map(|key| (key, checked_at)));
+        }
+        Ok(())
+    }
+
+    /// All of them have been checked again on a later view.
+    pub(super) fn rechecked(&mut self, lsn: Lsn) {
+        self.named.iter_mut().for_each(|(_, checked_at)| *checked_at = lsn);
+        self.all = self.all.map(|_| lsn);
+    }
+
+    /// Each key once, with its oldest LSN.
+    fn sorted(&self) -> (Vec<KeyAssert>, Vec<Lsn>) {
+        let mut keys: Vec<(KeyAssert, Lsn)> = self.named.iter().copied().collect();
+        keys.sort_unstable();
+        keys.dedup_by_key(|(key, _)| *key);
+        keys.into_iter().unzip()
+    }
+}
+
 /// What the transaction does to one table.
 #[derive(Clone, Default)]
 pub(crate) struct PendingWrite {
@@ -38,11 +79,14 @@ pub(crate) struct PendingWrite {
     pub(crate) segments: Vec<Arc<SegmentMeta>>,
     /// Deleted rows: committed ones, and rows of `segments`.
     pub(crate) deleted: RowSet,
-    pub(crate) keys: Vector<KeyAssert>,
-    pub(crate) all_keys: bool,
+    /// Unique keys that rows get or lose.
+    pub(crate) keys: Claims,
     /// Keys of the table that foreign keys of rows elsewhere point at.
-    pub(crate) key_reads: Vector<KeyAssert>,
-    pub(crate) all_key_reads: bool,
+    pub(crate) key_reads: Claims,
+    /// The committed rows from this id on may have come after its keys were checked.
+    pub(crate) unseen_from: RowId,
+    /// The view on which the table was emptied or checked as a whole, once its statement has ended.
+    pub(crate) table_checked_at: Option<Lsn>,
     /// Every row was looked at, for a new constraint.
     pub(crate) unwritten: bool,
     /// Ids of rows in `batches` that statements under way still use.
@@ -82,37 +126,42 @@ impl PendingWrite {
 
     /// True when it changes nothing.
     pub(crate) fn is_empty(&self) -> bool {
-        let claims = self.unwritten || self.all_key_reads || !self.key_reads.is_empty();
+        let claims = self.unwritten || !self.key_reads.is_empty();
         !self.truncate && !claims && self.batches.is_empty() && self.segments.is_empty() && self.deleted.is_empty()
     }
 
-    /// Rows with these keys are new, or such rows go: nobody else may have a say in them until the commit.
-    pub(crate) fn claim_keys(&mut self, key: &UniqueKey, keys: &RecordBatch) -> Result<(), SqlError> {
-        if self.all_keys || self.keys.len() + keys.num_rows() > KEYS_MAX {
-            self.all_keys = true;
-            self.keys.clear();
-        } else {
-            self.keys.extend(key.asserts(keys)?);
-        }
-        Ok(())
+    /// Rows with these keys are new, or such rows go: nobody else may have a say in them between the view at this LSN and the commit.
+    pub(crate) fn claim_keys(&mut self, key: &UniqueKey, keys: &RecordBatch, checked_at: Lsn) -> Result<(), SqlError> {
+        self.keys.add(keys.num_rows(), || key.asserts(keys), checked_at)
     }
 
-    /// New rows could be excluded by whatever others write beside them: nobody else may add any until the commit.
-    pub(crate) fn claim_constraint(&mut self, constraint: u32) {
-        if !self.all_keys {
-            self.keys.push_back(KeyAssert { constraint, hash: 0 });
-        }
+    /// Likewise of keys that are given by their hashes.
+    pub(crate) fn claim_hashes(&mut self, keys: Vec<KeyAssert>, checked_at: Lsn) -> Result<(), SqlError> {
+        self.keys.add(keys.len(), || Ok(keys), checked_at)
     }
 
     /// Foreign keys of rows elsewhere point at these keys, which must stay until the commit.
-    pub(crate) fn read_keys(&mut self, key: &UniqueKey, wanted: &RecordBatch) -> Result<(), SqlError> {
-        if self.all_key_reads || self.key_reads.len() + wanted.num_rows() > KEYS_MAX {
-            self.all_key_reads = true;
-            self.key_reads.clear();
-        } else {
-            self.key_reads.extend(key.asserts(wanted)?);
-        }
-        Ok(())
+    pub(crate) fn read_keys(&mut self, key: &UniqueKey, wanted: &RecordBatch, checked_at: Lsn) -> Result<(), SqlError> {
+        self.key_reads.add(wanted.num_rows(), || key.asserts(wanted), checked_at)
+    }
+
+    pub(crate) fn claims_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    /// Whether it has too many keys to name, so that any other commit to the table is a conflict.
+    pub(crate) fn claims_whole_table(&self) -> bool {
+        self.keys.all.is_some() || self.key_reads.all.is_some()
+    }
+
+    /// Whether it says no more than that foreign keys point at the table.
+    pub(super) fn only_references(&self) -> bool {
+        !self.truncate
+            && !self.unwritten
+            && !self.claims_keys()
+            && self.batches.is_empty()
+            && self.segments.is_empty()
+            && self.deleted.is_empty()
     }
 
     /// Rows of its segments.
@@ -199,38 +248,38 @@ impl PendingWrite {
         self.batches.iter().map(RecordBatch::num_rows).sum()
     }
 
-    pub(super) fn into_write(mut self, table: TableId) -> Result<TableWrite, SqlError> {
-        self.all_keys |= self.keys.len() > KEYS_MAX;
-        if self.all_keys {
-            self.keys.clear();
-        }
-        self.all_key_reads |= self.key_reads.len() > KEYS_MAX;
-        if self.all_key_reads {
-            self.key_reads.clear();
-        }
-        let row_count = self.batch_rows() as u64;
-        let sorted = |keys: Vector<KeyAssert>| {
-            let mut keys: Vec<KeyAssert> = keys.into_iter().collect();
-            keys.sort_unstable();
-            keys.dedup();
-            keys
-        };
-        let (keys, key_reads) = (sorted(std::mem::take(&mut self.keys)), sorted(std::mem::take(&mut self.key_reads)));
-        Ok(TableWrite {
+    /// `has_bitmaps`: the log takes deleted rows as bitmaps.
+    pub(super) fn to_write(&self, table: TableId, has_bitmaps: bool) -> Result<TableWrite, SqlError> {
+        let ((keys, keys_at), (key_reads, key_reads_at)) = (self.keys.sorted(), self.key_reads.sorted());
+        let committed = || self.deleted.iter().take_while(|id| id.0 < OWN_SEGMENT_ROWS);
+        let of_segments = || self.deleted.iter_from(RowId(OWN_SEGMENT_ROWS)).map(|id| id.0 - OWN_SEGMENT_ROWS);
+        let mut write = TableWrite {
             table,
             version: self.version,
             truncate: self.truncate,
-            row_count,
+            row_count: self.batch_rows() as u64,
             rows: encode(&self.batches).map_err(|e| SqlError::internal(format!("cannot encode rows: {e}")))?,
             segments: self.segments.iter().map(|s| s.as_ref().clone()).collect(),
-            deletes: self.deleted.iter().take_while(|id| id.0 < OWN_SEGMENT_ROWS).collect(),
-            segment_deletes: self.deleted.iter_from(RowId(OWN_SEGMENT_ROWS)).map(|id| id.0 - OWN_SEGMENT_ROWS).collect(),
             keys,
-            all_keys: self.all_keys,
+            all_keys: self.keys.all.is_some(),
             key_reads,
-            all_key_reads: self.all_key_reads,
+            all_key_reads: self.key_reads.all.is_some(),
             unwritten: self.unwritten,
-        })
+            checked_at: WriteCheckedAt {
+                keys: keys_at,
+                key_reads: key_reads_at,
+                all_keys: self.keys.all,
+                all_key_reads: self.key_reads.all,
+                table: self.table_checked_at,
+                ..WriteCheckedAt::default()
+            },
+            ..TableWrite::default()
+        };
+        match has_bitmaps && self.deleted.len() > LISTED_ROWS_MAX {
+            true => (write.deleted_set, write.segment_deleted_set) = (committed().collect(), of_segments().map(RowId).collect()),
+            false => (write.deletes, write.segment_deletes) = (committed().collect(), of_segments().collect()),
+        }
+        Ok(write)
     }
 }
 

@@ -1,152 +1,333 @@
-//! SELECT … FOR UPDATE and FOR SHARE: the rows that a query gives are asserted by the commit.
+//! Locks on rows that a statement has found, and on values of unique keys.
 //!
-//! Nobody waits for a lock here. A locked row is one that must still be there when its transaction commits, and that no other commit has
-//! locked against it or changed since the snapshot; who is second gets 40001. NOWAIT and SKIP LOCKED therefore change nothing.
-//!
-//! The locked tables of a query are read with their row ids as one more column. A statement's own query gives these columns behind its
-//! others, and they are taken off on the way to the client; a query within a statement is filtered by a function that takes note of them.
+//! A row is locked by its primary key, which outlives updates, so that a hot row has one queue; without such a key, by its id. Many rows
+//! are locked by a bitmap of their ids. Once the lock is granted, the row may turn out to have been changed since it was found. Then a
+//! statement at READ COMMITTED is restarted, and one at a higher level fails, as in PostgreSQL.
 
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, BooleanArray};
-use arrow::datatypes::{DataType, Int64Type};
-use datafusion::common::Result;
-use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::{Expr, lit, when};
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::StreamExt;
-use parking_lot::Mutex;
-use quire_scan::OWN_SEGMENT_ROWS;
-use quire_types::{RowId, TableId, TableRead};
-use roaring::RoaringTreemap;
+use arrow::array::BooleanArray;
+use arrow::compute::filter_record_batch;
+use arrow::record_batch::RecordBatch;
+use quire_client::{IfLocked, WantedLock};
+use quire_scan::{OWN_SEGMENT_ROWS, OwnRows};
+use quire_types::{ConstraintKind, KeyAssert, LockMode, LockName, RowId, RowSet, TableDef, TableId};
 
 use crate::SqlError;
+use crate::base::errors::scan_error;
+use crate::table::page_reader::PageColumns;
+use crate::table::permits::Permit;
+use crate::table::stored_keys::KeyRows;
+use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::locked_rows::Locked;
+use crate::transaction::locks::Locks;
+use crate::transaction::scope::Scope;
 
-/// The column with the row ids of a locked table, before the lock's number.
-pub(crate) const COLUMN: &str = "quire:lock:";
-/// The function that takes note of row ids.
-pub(crate) const FUNCTION: &str = "quire_lock";
+/// So many rows are a statement's few.
+const FEW_ROWS_MAX: usize = 16;
+/// A transaction that would hold more locks by name locks further rows by bitmaps, unless they are few.
+const NAMES_MAX: usize = 4096;
+/// Beyond so many locks it uses bitmaps for all rows, and locks no more keys: those are checked again if the commit meets a conflict.
+pub(crate) const KEY_LOCKS_MAX: usize = 65_536;
+/// With SKIP LOCKED a request names so many rows more than it needs.
+const SPARE_ROWS: usize = 256;
 
-/// Where a table shows rows of others, ids say in these bits which one has the row: by its place among [`quire_types::Catalog::with_rows`].
-const PLACE_BITS: u32 = 44;
-
-/// The ids of a table's rows among those that are shown with them. The transaction's own keep theirs, which nobody asks for.
-pub(crate) fn id_among(id: Expr, place: usize) -> Result<Expr> {
-    if place == 0 {
-        return Ok(id);
-    }
-    let moved = id.clone() + lit((place as i64) << PLACE_BITS);
-    when(id.clone().lt(lit(OWN_SEGMENT_ROWS as i64)), moved).otherwise(id)
+/// The ordinal of the key by which a table's rows are locked: its primary key, or else the first UNIQUE constraint over NOT NULL columns.
+pub(crate) fn row_key(table: &TableDef) -> Option<u32> {
+    let kind = |ordinal: u32| &table.constraints[ordinal as usize].kind;
+    let primary = table.certain_keys().find(|(ordinal, ..)| matches!(kind(*ordinal), ConstraintKind::PrimaryKey(_)));
+    let is_complete = |columns: &[_]| columns.iter().all(|id| table.column(*id).is_some_and(|column| !column.nullable));
+    let unique =
+        || table.certain_keys().find(|(ordinal, _, columns)| matches!(kind(*ordinal), ConstraintKind::Unique(_)) && is_complete(columns));
+    primary.or_else(unique).map(|(ordinal, ..)| ordinal)
 }
 
-/// The rows that one locking clause locked of one table, as far as they have been given out.
-#[derive(Debug)]
-pub(crate) struct Lock {
-    /// The tables that have them, with the versions of their committed definitions: one, but where a table shows rows of others.
-    tables: Vec<(TableId, u64)>,
-    exclusive: bool,
-    rows: Mutex<RoaringTreemap>,
+/// The names of the locks on values of a key.
+pub(crate) fn key_names(table: TableId, key: &UniqueKey, values: &RecordBatch) -> Result<Vec<LockName>, SqlError> {
+    Ok(key.hashes(values)?.into_iter().map(|hash| LockName::of_key(table, KeyAssert { constraint: key.ordinal, hash })).collect())
 }
 
-impl Lock {
-    /// The versions are of the tables' committed definitions.
-    pub(crate) fn new(tables: Vec<(TableId, u64)>, exclusive: bool) -> Lock {
-        Lock { tables, exclusive, rows: Mutex::default() }
+/// Rows of one table, as a statement has found them in its scope. A row may come several times.
+pub(crate) struct FoundRows<'a> {
+    /// The table that holds the rows: a partition, not its parent.
+    pub(crate) table: &'a Arc<TableDef>,
+    pub(crate) ids: &'a [u64],
+    /// The table's [`row_key`], if it has one, and the key's columns of each row.
+    pub(crate) keys: Option<(&'a UniqueKey, RecordBatch)>,
+}
+
+impl FoundRows<'_> {
+    /// A lock for each row; `None` for the transaction's own rows, which nobody else sees.
+    fn wanted(&self, mode: LockMode) -> Result<Vec<Option<WantedLock>>, SqlError> {
+        let names = match &self.keys {
+            Some((key, values)) => key_names(self.table.id, key, values)?,
+            None => self.ids.iter().map(|id| LockName::of_row(self.table.id, RowId(*id))).collect(),
+        };
+        Ok(names
+            .into_iter()
+            .zip(self.ids)
+            .map(|(name, id)| (*id < OWN_SEGMENT_ROWS).then_some(WantedLock { name, mode, row: Some(RowId(*id)) }))
+            .collect())
+    }
+}
+
+impl Scope {
+    /// Whether other transactions can lock or write rows of the table.
+    fn shares_rows(&self, table: TableId) -> bool {
+        self.is_shared(table) && !self.locks.holds(LockName::Table(table), LockMode::Exclusive)
     }
 
-    /// The table, where it has all the rows.
-    pub(crate) fn table(&self) -> Option<TableId> {
-        match self.tables.as_slice() {
-            [(table, _)] => Some(*table),
-            _ => None,
+    /// Locks rows in their order, waiting or with NOWAIT, and makes sure that they are unchanged: 55P03, 40P01, 40001. The transaction has
+    /// to hold a lock on the table.
+    pub(crate) async fn lock_rows(
+        &self,
+        found: &FoundRows<'_>,
+        mode: LockMode,
+        if_locked: IfLocked,
+        source: &PageColumns,
+    ) -> Result<(), SqlError> {
+        let (table, locks) = (found.table.id, &self.locks);
+        let rows: Vec<RowId> = found.ids.iter().filter(|id| **id < OWN_SEGMENT_ROWS).map(|id| RowId(*id)).collect();
+        if rows.is_empty() || !self.is_shared(table) {
+            return Ok(());
         }
+        let are_few = rows.len() <= FEW_ROWS_MAX;
+        if !are_few {
+            locks.begin_large();
+        }
+        let is_set = locks.count() + rows.len() > if are_few { KEY_LOCKS_MAX } else { NAMES_MAX };
+        if self.shares_rows(table) {
+            let mut wanted: Vec<WantedLock> = vec![];
+            if !is_set {
+                wanted.extend(found.wanted(mode)?.into_iter().flatten());
+                locks.confirm(&wanted);
+            } else if let Some(contended) = self.lock_set(table, &rows, mode, if_locked).await? {
+                wanted.extend(found.wanted(mode)?.into_iter().flatten().filter(|lock| contended.contains(&lock.name)));
+            }
+            locks.take(&wanted, if_locked, self.view.lsn).await?;
+        }
+        let changed = self.changed(found, mode, source).await?;
+        if let Some(first) = changed.first() {
+            return Err(Box::pin(self.conflict(found, (*first, &changed), (mode, if_locked), source)).await?);
+        }
+        self.note_locked(table, &rows, mode, is_set);
+        Ok(())
     }
 
-    /// The clause's word: FOR UPDATE, FOR SHARE.
-    pub(crate) fn strength(&self) -> &'static str {
-        if self.exclusive { "UPDATE" } else { "SHARE" }
+    /// Locks rows by a bitmap. Gives the names of the table's keys that others hold, if there are any.
+    async fn lock_set(
+        &self,
+        table: TableId,
+        rows: &[RowId],
+        mode: LockMode,
+        if_locked: IfLocked,
+    ) -> Result<Option<HashSet<LockName>>, SqlError> {
+        let contended = self.locks.take_set(table, &rows.iter().copied().collect::<RowSet>(), mode, if_locked).await?.contended;
+        Ok((!contended.is_empty()).then(|| contended.into_iter().collect()))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.rows.lock().is_empty()
-    }
-
-    /// Locks rows. The transaction's own are nobody else's to change.
-    fn take(&self, ids: &ArrayRef) {
-        let Some(ids) = ids.as_primitive_opt::<Int64Type>() else { return };
-        self.rows.lock().extend(ids.iter().flatten().map(|id| id as u64).filter(|id| *id < OWN_SEGMENT_ROWS));
-    }
-
-    /// Adds the rows to what a commit asserts.
-    pub(crate) fn add_to(&self, commit: &mut BTreeMap<TableId, TableRead>) {
-        let rows = self.rows.lock();
-        for (place, (table, version)) in self.tables.iter().enumerate() {
-            let first = (place as u64) << PLACE_BITS;
-            let of_table: RoaringTreemap = match self.tables.len() {
-                1 => rows.clone(),
-                _ => rows.iter().filter(|id| id >> PLACE_BITS == place as u64).map(|id| id - first).collect(),
-            };
-            if of_table.is_empty() {
+    /// SKIP LOCKED: locks rows in their order until it has enough. Says for each row that it has looked at whether it has got it.
+    ///
+    /// A row that has been changed since it was found was locked at some time during the statement, so at READ COMMITTED it is skipped too.
+    pub(crate) async fn lock_free_rows(
+        &self,
+        found: &FoundRows<'_>,
+        mode: LockMode,
+        enough: usize,
+        source: &PageColumns,
+    ) -> Result<Vec<bool>, SqlError> {
+        let table = found.table.id;
+        if !self.shares_rows(table) {
+            let rows = found.ids.len().min(enough);
+            self.lock_rows(&found.slice(0, rows), mode, IfLocked::Fail, source).await?;
+            return Ok(vec![true; rows]);
+        }
+        let (mut has, mut left) = (Vec::new(), enough);
+        while has.len() < found.ids.len() && left > 0 {
+            let from = has.len();
+            let next = &found.ids[from..found.ids.len().min(from.saturating_add(left).saturating_add(SPARE_ROWS))];
+            let committed = next.iter().take_while(|id| **id < OWN_SEGMENT_ROWS).count();
+            if committed == 0 {
+                has.push(true);
+                left -= 1;
                 continue;
             }
-            let fresh = || TableRead { table: *table, version: *version, ..TableRead::default() };
-            let read = commit.entry(*table).or_insert_with(fresh);
-            let list = if self.exclusive { &mut read.locked } else { &mut read.shared };
-            let mut all: RoaringTreemap = list.iter().map(|row| row.0).collect();
-            all |= &of_table;
-            *list = all.iter().map(RowId).collect();
+            let wanted: Vec<WantedLock> = found.slice(from, committed).wanted(mode)?.into_iter().flatten().collect();
+            let taken = self.locks.take(&wanted, IfLocked::Skip { enough: left }, self.view.lsn).await?;
+            let (looked_at, mut is_granted) = (found.slice(from, taken.done), vec![true; taken.done]);
+            taken.skipped.iter().for_each(|place| is_granted[*place] = false);
+            let mut changed = self.changed(&looked_at, mode, source).await?;
+            changed.retain(|place| is_granted[*place]);
+            if let Some(first) = changed.first().filter(|_| self.is_repeatable) {
+                return Err(Box::pin(self.conflict(&looked_at, (*first, &changed), (mode, IfLocked::Fail), source)).await?);
+            }
+            changed.iter().for_each(|place| is_granted[*place] = false);
+            self.locks.release(changed.iter().map(|place| (wanted[*place].name, mode)).collect());
+            let rows: Vec<RowId> = looked_at.ids.iter().zip(&is_granted).filter(|(_, has)| **has).map(|(id, _)| RowId(*id)).collect();
+            self.note_locked(table, &rows, mode, false);
+            left -= rows.len();
+            has.extend(is_granted);
+        }
+        Ok(has)
+    }
+
+    /// The places of the rows that other transactions have deleted or replaced since they were found. For FOR KEY SHARE a row counts only
+    /// if its key is gone.
+    async fn changed(&self, found: &FoundRows<'_>, mode: LockMode, source: &PageColumns) -> Result<Vec<usize>, SqlError> {
+        let table = found.table.id;
+        let (Some(newest), Some(client)) = (self.locks.newest(self.view.lsn), self.locks.client()) else { return Ok(vec![]) };
+        let (Some(now), Some(then)) = (newest.tables.get(&table), self.view.tables.get(&table)) else { return Err(self.altered(table)) };
+        if Arc::ptr_eq(now, then) {
+            return Ok(vec![]);
+        }
+        let purged = client.purged_since(table, self.view.lsn);
+        if purged.is_none() && !self.is_repeatable {
+            // The node has missed which rows have left the table. At the higher levels the commit will tell.
+            return Err(self.altered(table));
+        }
+        let is_gone = |id: u64| std::iter::once(&now.deleted).chain(purged.iter().flatten()).any(|gone| gone.contains(RowId(id)));
+        let mut changed: Vec<usize> = (0..found.ids.len()).filter(|place| is_gone(found.ids[*place])).collect();
+        if mode == LockMode::ForKeyShare
+            && !changed.is_empty()
+            && Box::pin(self.have_their_keys(found, &changed, source)).await? == Some(true)
+        {
+            changed.clear();
+        }
+        Ok(changed)
+    }
+
+    /// Whether the newest rows of the table have the keys of all these rows; `None` for a table without a key.
+    async fn have_their_keys(&self, found: &FoundRows<'_>, places: &[usize], source: &PageColumns) -> Result<Option<bool>, SqlError> {
+        let Some((key, values)) = &found.keys else { return Ok(None) };
+        let is_wanted: BooleanArray = (0..found.ids.len()).map(|place| Some(places.binary_search(&place).is_ok())).collect();
+        let values = key.distinct(&filter_record_batch(values, &is_wanted).map_err(arrow_error)?)?;
+        let view = self.newest_view([found.table.id])?;
+        let committed = source.rows(&view, Permit::for_constraint(found.table)).await.map_err(scan_error)?;
+        let rows = KeyRows { table: found.table.clone(), committed, own: OwnRows::default(), lsn: view.lsn };
+        Ok(Some(!key.present(&values, &rows, source).await?.contains(&false)))
+    }
+
+    /// The error of a statement that has found rows changed.
+    async fn conflict(
+        &self,
+        found: &FoundRows<'_>,
+        (first, changed): (usize, &[usize]),
+        (mode, if_locked): (LockMode, IfLocked),
+        source: &PageColumns,
+    ) -> Result<SqlError, SqlError> {
+        if self.is_repeatable {
+            let changes_it = matches!(mode, LockMode::Update | LockMode::Delete);
+            let is_deleted = changes_it && self.have_their_keys(found, &[first], source).await? == Some(false);
+            return Ok(concurrent(if is_deleted { "delete" } else { "update" }));
+        }
+        // A bitmap does not have the new versions of these rows. Their keys keep them as they are until the statement comes again.
+        if found.keys.is_some() && self.locks.count() + changed.len() <= KEY_LOCKS_MAX {
+            let wanted = found.wanted(mode)?;
+            let wanted: Vec<WantedLock> =
+                changed.iter().filter_map(|place| wanted[*place]).map(|lock| WantedLock { row: None, ..lock }).collect();
+            self.locks.take(&wanted, if_locked, self.view.lsn).await?;
+        }
+        if let Some(mut state) = self.locks.state()
+            && let Some((_, contended)) = &mut state.large
+        {
+            *contended = Some(found.table.id);
+        }
+        Ok(self.locks.restart(concurrent("update")))
+    }
+
+    fn note_locked(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool) {
+        if rows.is_empty() {
+            return;
+        }
+        if mode == LockMode::ForKeyShare && self.locks.owner().is_some() {
+            // Others may replace such a row, so the log cannot certify it by its id.
+            return self.locks.need_at_commit();
+        }
+        let (found_at, mark) = (self.view.lsn, self.locks.mark());
+        let locked_at = self.locks.newest(found_at).map_or(found_at, |newest| newest.lsn);
+        if let (Some(mut state), Some(table)) = (self.locks.state(), self.view.catalog.tables.get(&table)) {
+            state.rows.add(Locked { table, rows, mode, is_set, mark, found_at, locked_at });
+        }
+    }
+
+    /// Locks values of a table's unique keys, unless the transaction would hold more than so many locks then. Gives the locks that it did
+    /// not hold before.
+    pub(crate) async fn lock_keys(
+        &self,
+        table: TableId,
+        mut wanted: Vec<WantedLock>,
+        locks_max: usize,
+    ) -> Result<Vec<WantedLock>, SqlError> {
+        if !self.locks_keys(table, wanted.len(), locks_max) {
+            return Ok(vec![]);
+        }
+        wanted.retain(|lock| !self.locks.holds(lock.name, lock.mode));
+        self.locks.take(&wanted, IfLocked::Wait, self.view.lsn).await?;
+        Ok(wanted)
+    }
+
+    /// Whether [`Scope::lock_keys`] would lock so many keys.
+    pub(crate) fn locks_keys(&self, table: TableId, keys: usize, locks_max: usize) -> bool {
+        let takes_locks = self.locks.state().is_some_and(|state| !state.leaves_keys);
+        keys > 0 && takes_locks && self.shares_rows(table) && self.locks.count() + keys <= locks_max
+    }
+
+    /// Locks values of one key, none of which has a NULL, in a mode.
+    pub(crate) async fn lock_values(&self, table: TableId, key: &UniqueKey, values: &RecordBatch, mode: LockMode) -> Result<(), SqlError> {
+        if self.locks_keys(table, values.num_rows(), KEY_LOCKS_MAX) {
+            let wanted = key_names(table, key, values)?.into_iter().map(|name| WantedLock::new(name, mode)).collect();
+            self.lock_keys(table, wanted, KEY_LOCKS_MAX).await?;
+        }
+        Ok(())
+    }
+}
+
+impl FoundRows<'_> {
+    /// So many of the rows, from a place on.
+    pub(crate) fn slice(&self, from: usize, rows: usize) -> FoundRows<'_> {
+        FoundRows {
+            table: self.table,
+            ids: &self.ids[from..from + rows],
+            keys: self.keys.as_ref().map(|(key, values)| (*key, values.slice(from, rows))),
         }
     }
 }
 
-/// A session's locking clauses, by the numbers in its plans.
-#[derive(Debug, Default)]
-pub(crate) struct Locks {
-    last: u64,
-    by_number: BTreeMap<u64, Arc<Lock>>,
+/// 40001 for a row that another transaction has updated or deleted.
+pub(crate) fn concurrent(change: &str) -> SqlError {
+    SqlError::new("40001", format!("could not serialize access due to concurrent {change}"))
 }
 
 impl Locks {
-    /// The transaction is over.
-    pub(crate) fn forget(&mut self) {
-        self.by_number.clear();
+    fn count(&self) -> usize {
+        self.owner().map_or(0, |owner| owner.count())
     }
 
-    pub(crate) fn add(&mut self, lock: Arc<Lock>) -> u64 {
-        self.last += 1;
-        self.by_number.insert(self.last, lock);
-        self.last
-    }
-}
-
-/// `quire_lock(number, row id)`: true, and the row is locked.
-pub(crate) fn take(locks: &Mutex<Locks>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
-    if let [numbers, ids] = args
-        && rows > 0
-    {
-        let numbers = arrow::compute::cast(numbers, &DataType::Int64).map_err(|e| SqlError::internal(e.to_string()))?;
-        let number = numbers.as_primitive::<Int64Type>().value(0) as u64;
-        let lock = locks.lock().by_number.get(&number).cloned();
-        // None when its transaction is over, and the rows are still being sent.
-        if let Some(lock) = lock {
-            lock.take(ids);
+    /// The statement locks many rows: its locks get a mark of their own.
+    fn begin_large(&self) {
+        if let Some(mut state) = self.state() {
+            state.large.get_or_insert_with(|| (self.new_mark(), None));
         }
     }
-    Ok(Arc::new(BooleanArray::from(vec![true; rows])))
-}
 
-/// Locks the rows whose ids are in the last columns, as they pass.
-pub(crate) fn locking(stream: SendableRecordBatchStream, locks: Vec<Arc<Lock>>) -> SendableRecordBatchStream {
-    if locks.is_empty() {
-        return stream;
+    /// The statement needs these locks, should it have taken them ahead.
+    pub(crate) fn confirm(&self, wanted: &[WantedLock]) {
+        if let Some(mut state) = self.state() {
+            state.taken_ahead.retain(|(name, _)| !wanted.iter().any(|lock| lock.name == *name));
+        }
     }
-    let schema = stream.schema();
-    let tapped = stream.map(move |batch| {
-        let batch = batch?;
-        let first = batch.num_columns() - locks.len();
-        locks.iter().enumerate().for_each(|(i, lock)| lock.take(batch.column(first + i)));
-        Ok(batch)
-    });
-    Box::pin(RecordBatchStreamAdapter::new(schema, tapped))
+
+    /// Takes note of locks that the statement has taken before it knows whether their rows are there.
+    pub(crate) fn note_ahead(&self, locks: impl IntoIterator<Item = (LockName, LockMode)>) {
+        if let Some(mut state) = self.state() {
+            state.taken_ahead.extend(locks);
+        }
+    }
+
+    /// For a large statement that is restarted again and again: releases its rows, so that the table's writers can end, and gives the table.
+    pub(crate) fn release_large(&self) -> Option<TableId> {
+        let (mark, table) = self.state()?.large?;
+        table.inspect(|_| self.release_since(mark))
+    }
 }

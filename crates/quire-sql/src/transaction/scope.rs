@@ -22,12 +22,13 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
+use crate::transaction::clause_marks;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
+use crate::transaction::locks::Locks;
 use crate::transaction::named_statements::Listed;
 use crate::transaction::notifications::Inbox;
 use crate::transaction::open_sessions::{OpenSession, OpenSessions};
 use crate::transaction::progress::Progress;
-use crate::transaction::row_locks::Locks;
 use crate::transaction::sequences::{OwnSequences, Sequences};
 
 /// What a statement sees: committed rows at a snapshot, and the transaction's own changes.
@@ -47,9 +48,20 @@ pub(crate) struct Scope {
     pub(crate) reads: Option<Arc<Reads>>,
     /// The earlier point that `view` shows, if it is not of now.
     pub(crate) as_of: Option<PastPoint>,
+    /// The transaction's locks.
+    pub(crate) locks: Locks,
+    /// The transaction has one snapshot for all its statements.
+    pub(crate) is_repeatable: bool,
+    /// The statement may begin again on a newer view.
+    pub(crate) may_restart: bool,
 }
 
 impl Scope {
+    /// For who keeps the scope only for its view and its locks.
+    pub(crate) fn without_own_rows(self) -> Scope {
+        Scope { own: Arc::default(), ..self }
+    }
+
     /// Where to say what is read of a table; `None` also for one that the transaction made itself.
     pub(crate) fn reads_of(&self, table: TableId) -> Option<ReadsOf> {
         let version = self.view.catalog.tables.get(&table)?.version;
@@ -71,7 +83,7 @@ pub(crate) struct ScopeCell {
     /// What the statement under way has its queries read.
     pub(crate) ephemeral: Arc<EphemeralRelations>,
     /// The locking clauses of the transaction's statements, by number.
-    pub(crate) locks: Mutex<Locks>,
+    pub(crate) locks: Mutex<clause_marks::Locks>,
     /// The session's, for functions that ask for them.
     settings: SharedSettings,
     /// Who has logged in; the template that sessions are cloned from has nobody.
@@ -108,7 +120,18 @@ impl ScopeCell {
         let view = Arc::new(View::default());
         let moments = Moments::default();
         let began = moments.transaction();
-        let scope = Scope { catalog: view.catalog.clone(), view, own: Arc::default(), txn_id: TxnId(0), began, reads: None, as_of: None };
+        let scope = Scope {
+            catalog: view.catalog.clone(),
+            view,
+            own: Arc::default(),
+            txn_id: TxnId(0),
+            began,
+            reads: None,
+            as_of: None,
+            locks: Locks::default(),
+            is_repeatable: false,
+            may_restart: false,
+        };
         ScopeCell {
             moments,
             types: InTypes::default(),

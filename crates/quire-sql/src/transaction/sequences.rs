@@ -65,7 +65,7 @@ impl Sequences {
             let Some((first, taken, to)) = sequence.take(wanted) else { return Err(exhausted(&sequence)) };
             let mut transaction = Transaction::begin(view, Isolation::ReadCommitted, false, 0);
             transaction.change("nextval()", CatalogChange::MoveSequence { id: sequence.id, from: sequence.position, to })?;
-            match self.client.commit(transaction.into_commit()?).await.map_err(client_error)? {
+            match self.client.commit(transaction.to_commit()?).await.map_err(client_error)? {
                 Outcome::Committed(_) => {
                     self.blocks.lock().keep(&sequence, (first, taken), size);
                     return Ok(());
@@ -88,7 +88,7 @@ impl Sequences {
             let sequence = SequenceDef { position, epoch: old.epoch + 1, ..old.as_ref().clone() };
             let mut transaction = Transaction::begin(view, Isolation::ReadCommitted, false, 0);
             transaction.change("setval()", CatalogChange::ReplaceSequence { sequence, from: old.position })?;
-            match self.client.commit(transaction.into_commit()?).await.map_err(client_error)? {
+            match self.client.commit(transaction.to_commit()?).await.map_err(client_error)? {
                 Outcome::Committed(_) => {
                     // This statement's snapshot does not show it yet.
                     self.blocks.lock().forget(seen);

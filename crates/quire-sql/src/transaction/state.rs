@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::OnCommit;
+use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_scan::OwnRows;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, Commit, ConstraintKind, FIRST_ROLE, Grant, Isolation, KeyAssert, Lsn, Need,
-    Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TableRead, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, ConstraintKind, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert,
+    LockMode, Lsn, Need, Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TxnId,
 };
 
 use crate::SqlError;
@@ -21,13 +22,13 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::Permit;
 use crate::table::read_set::Reads;
 use crate::table::stored_keys::KeyRows;
+use crate::transaction::clause_marks::Lock;
 use crate::transaction::default_privileges::first_rights;
-use crate::transaction::deferred_checks::Deferred;
+use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
+use crate::transaction::locks::{Locks, OwnedLocks};
 use crate::transaction::notifications::Said;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::pinned_ids::IdPin;
-use crate::transaction::row_locks::Lock;
-use crate::transaction::row_queue::{RowKey, Turn};
 use crate::transaction::scope::Scope;
 use crate::transaction::sequences::OwnSequences;
 use crate::transaction::temporary_tables::{TempObjects, is_temporary};
@@ -51,32 +52,43 @@ pub(crate) struct Transaction {
     pub(crate) deferrable: bool,
     /// It has run a statement: its modes stand, and so does its snapshot, if it has one for all of them.
     pub(crate) queried: bool,
+    /// The statement under way may begin again on a newer view: the transaction is at READ COMMITTED, or this is its first statement.
+    pub(crate) may_restart: bool,
+    /// A function has the transaction. Its statements take no snapshots, and move on only to the views that locks bring.
+    pub(crate) is_within_statement: bool,
     /// When it began, in microseconds since 1970: what now() says in it.
     began: i64,
     view: Arc<View>,
     catalog: Arc<Catalog>,
-    changes: Vec<CatalogChange>,
-    writes: BTreeMap<TableId, PendingWrite>,
-    /// The snapshot of the first statement that wrote: what every later check is certified against.
-    write_snapshot: Option<Lsn>,
+    pub(super) changes: Arc<Vec<CatalogChange>>,
+    pub(super) writes: BTreeMap<TableId, PendingWrite>,
+    /// The snapshot of the first statement that wrote: what its commit is certified against, but for checks with LSNs of their own.
+    pub(super) write_snapshot: Option<Lsn>,
     /// The statement under way reuses a cached snapshot, so it may read only what COMMIT certifies.
     at_hand: bool,
     /// Rows that it locked, by locking clause.
-    locks: Vec<Arc<Lock>>,
+    pub(super) clause_locks: Vec<Arc<Lock>>,
+    locks: Locks,
+    /// Keeps them until its last copy is gone.
+    _owned_locks: Option<Arc<OwnedLocks>>,
+    /// Relations that the statement under way has redefined or dropped, and the mode in which that needs them locked.
+    redefined: Vec<(TableId, LockMode)>,
+    /// What foreign keys and exclusion constraints have looked at, in case that has to be checked again.
+    pub(crate) checked: OrdMap<Key, Waiting>,
+    /// It has decided by ON CONFLICT whether to insert a row.
+    pub(crate) has_upserted: bool,
     /// What it read, when it is SERIALIZABLE.
     reads: Arc<Reads>,
     /// What becomes of temporary tables when it commits.
     on_commit: BTreeMap<TableId, OnCommit>,
-    /// Its turns with rows that it changes.
-    turns: Vec<Arc<Turn>>,
     /// Checks of foreign keys that wait for its end.
     pub(crate) deferred: Deferred,
     /// Who the statement under way runs as: what it makes is theirs.
     role: RoleId,
     /// What its changes were allowed by.
-    needs: Vec<Need>,
+    pub(super) needs: Vec<Need>,
     /// What it tells others.
-    pub(crate) notifications: Vec<Notification>,
+    pub(crate) notifications: Vector<Notification>,
     /// What it says of channels to listen to.
     pub(crate) said: Vec<Said>,
     /// The locks that stand for the snapshots which it has exported. They end with the transaction.
@@ -84,11 +96,17 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    /// A table's rows as they are now, the transaction's own included, for a look at their keys.
+    /// A table's newest rows, the transaction's own included, for a look at their keys.
     pub(crate) async fn key_rows(&self, table: &Arc<TableDef>, source: &PageColumns) -> Result<KeyRows, SqlError> {
-        let committed = source.rows(self.view(), Permit::for_constraint(table)).await.map_err(scan_error)?;
-        let own = self.scope().own.get(&table.id).cloned().unwrap_or_default();
-        Ok(KeyRows { table: table.clone(), committed, own, lsn: self.view().lsn })
+        let view = self.scope().newest_view([table.id])?;
+        self.key_rows_in(&view, table, source).await
+    }
+
+    /// Likewise its rows in a view.
+    pub(crate) async fn key_rows_in(&self, view: &View, table: &Arc<TableDef>, source: &PageColumns) -> Result<KeyRows, SqlError> {
+        let committed = source.rows(view, Permit::for_constraint(table)).await.map_err(scan_error)?;
+        let own = self.writes.get(&table.id).map(PendingWrite::own_rows).unwrap_or_default();
+        Ok(KeyRows { table: table.clone(), committed, own, lsn: view.lsn })
     }
 
     /// What settings tell of it.
@@ -113,21 +131,27 @@ impl Transaction {
             uncommitted: false,
             deferrable: false,
             queried: false,
+            may_restart: false,
+            is_within_statement: false,
             began,
             catalog: view.catalog.clone(),
             view,
-            changes: vec![],
+            changes: Arc::default(),
             writes: BTreeMap::new(),
             write_snapshot: None,
             at_hand: false,
-            locks: vec![],
+            clause_locks: vec![],
+            locks: Locks::default(),
+            _owned_locks: None,
+            redefined: vec![],
+            checked: OrdMap::new(),
+            has_upserted: false,
             reads: Arc::default(),
             on_commit: BTreeMap::new(),
-            turns: vec![],
             deferred: Deferred::default(),
             role: FIRST_ROLE.0,
             needs: vec![],
-            notifications: vec![],
+            notifications: Vector::new(),
             said: vec![],
             exported: vec![],
         }
@@ -174,6 +198,7 @@ impl Transaction {
         transaction.catalog = scope.catalog.clone();
         transaction.queried = true;
         transaction.as_of = scope.as_of;
+        transaction.locks = scope.locks.clone();
         transaction
     }
 
@@ -187,19 +212,44 @@ impl Transaction {
         self.began = began;
     }
 
-    /// Whether it has its turn with a row.
-    pub(crate) fn has_turn(&self, key: RowKey) -> bool {
-        self.turns.iter().any(|turn| turn.is_with(key))
+    /// As the owner of these locks.
+    pub(crate) fn with_locks(self, locks: Arc<OwnedLocks>) -> Transaction {
+        Transaction { locks: locks.0.clone(), _owned_locks: Some(locks), ..self }
     }
 
-    /// Keeps a turn until it ends.
-    pub(crate) fn keep_turn(&mut self, turn: Turn) {
-        self.turns.push(Arc::new(turn));
+    pub(crate) fn locks(&self) -> &Locks {
+        &self.locks
     }
 
-    /// Its turns, which last until its outcome is known.
-    pub(crate) fn turns(&self) -> Vec<Arc<Turn>> {
-        self.turns.clone()
+    /// Whether it has one snapshot for all its statements.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.isolation != Isolation::ReadCommitted
+    }
+
+    /// Whether it has changed a definition.
+    pub(crate) fn defines(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Whether the statement has redefined, dropped, emptied or checked a table as a whole.
+    pub(crate) fn has_redefined(&self) -> bool {
+        !self.redefined.is_empty()
+            || self.writes.values().any(|write| (write.truncate || write.unwritten) && write.table_checked_at.is_none())
+    }
+
+    /// Those tables, the mode in which each has to be locked, and whether the statement depends on its rows. Their checks count as made
+    /// on the view at this LSN.
+    pub(crate) fn take_redefined(&mut self, checked_at: Lsn) -> Vec<(TableId, LockMode, bool)> {
+        let mut tables: Vec<_> = self.redefined.drain(..).map(|(table, mode)| (table, mode, false)).collect();
+        for (id, write) in
+            self.writes.iter_mut().filter(|(_, write)| (write.truncate || write.unwritten) && write.table_checked_at.is_none())
+        {
+            write.table_checked_at = Some(checked_at);
+            tables.push((*id, if write.truncate { LockMode::Exclusive } else { LockMode::Share }, true));
+        }
+        // The strongest first: two transactions that each upgrade a lock would wait for each other.
+        tables.sort_by_key(|(_, mode, _)| std::cmp::Reverse(*mode));
+        tables
     }
 
     /// With the session's temporary tables.
@@ -274,7 +324,7 @@ impl Transaction {
         self.writes.retain(|id, _| !temp.tables.contains_key(id));
     }
 
-    fn is_temp(&self, table: TableId) -> bool {
+    pub(super) fn is_temp(&self, table: TableId) -> bool {
         self.catalog.tables.get(&table).is_some_and(|table| table.schema == TEMP_SCHEMA)
     }
 
@@ -283,6 +333,10 @@ impl Transaction {
     pub(crate) fn refresh(&mut self, view: Arc<View>) -> Result<(), SqlError> {
         if !Arc::ptr_eq(&view.catalog, &self.view.catalog) {
             self.catalog = self.defined_over(view.catalog.clone())?;
+            // What it has written is good for the new versions, and what it writes from now on is made for those.
+            self.writes
+                .iter_mut()
+                .for_each(|(id, write)| write.version = self.catalog.tables.get(id).map_or(write.version, |table| table.version));
         }
         self.view = view;
         self.at_hand = false;
@@ -296,7 +350,10 @@ impl Transaction {
             self.changes.iter().for_each(|change| own.apply(change));
             TempObjects::of(&self.catalog).add_to(own);
         }
-        let altered = self.writes.iter().find(|(id, write)| catalog.tables.get(id).is_none_or(|table| table.version != write.version));
+        let is_good = |table: &Arc<TableDef>, write: &PendingWrite| {
+            table.accepts_writes_of(write.version) || write.only_references() && table.accepts_reads_of(write.version)
+        };
+        let altered = self.writes.iter().find(|(id, write)| !catalog.tables.get(id).is_some_and(|table| is_good(table, write)));
         if let Some((id, _)) = altered {
             let old = self.catalog.clone();
             return Err(outcome_error(&Outcome::SchemaConflict { table: *id }, |id| old.tables.get(&id).cloned()));
@@ -340,6 +397,9 @@ impl Transaction {
             began: self.began,
             reads: self.certified_reads(),
             as_of: self.as_of,
+            locks: self.locks.clone(),
+            is_repeatable: self.is_repeatable(),
+            may_restart: self.may_restart,
         }
     }
 
@@ -351,13 +411,17 @@ impl Transaction {
     /// Takes note of a locking clause, whose rows are still to come.
     pub(crate) fn lock(&mut self, lock: Arc<Lock>) {
         self.write_snapshot.get_or_insert(self.view.lsn);
-        self.locks.push(lock);
+        self.clause_locks.push(lock);
     }
 
     /// True when there is something to commit.
     pub(crate) fn has_changes(&self) -> bool {
         let writes = self.writes.iter().any(|(id, write)| !write.is_empty() && !self.is_temp(*id));
-        !self.changes.is_empty() || writes || !self.notifications.is_empty() || self.locks.iter().any(|lock| !lock.is_empty())
+        !self.changes.is_empty()
+            || writes
+            || !self.notifications.is_empty()
+            || self.locks.are_certified()
+            || self.clause_locks.iter().any(|lock| !lock.is_empty())
     }
 
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
@@ -368,7 +432,7 @@ impl Transaction {
     }
 
     /// Records a catalog change that was found valid against [`Transaction::catalog`].
-    pub(crate) fn change(&mut self, what: &str, change: CatalogChange) -> Result<(), SqlError> {
+    pub(crate) fn change(&mut self, what: &str, mut change: CatalogChange) -> Result<(), SqlError> {
         if is_temporary(&change, &self.catalog) {
             if let CatalogChange::DropTable { id, .. } = &change {
                 self.writes.remove(id);
@@ -383,11 +447,27 @@ impl Transaction {
             self.check_writable(what)?;
         }
         self.write_snapshot.get_or_insert(self.view.lsn);
+        match &mut change {
+            CatalogChange::CreateTable(new) => new.earlier = EarlierVersions::default(),
+            CatalogChange::ReplaceTable(new) => {
+                new.earlier = self.catalog.tables.get(&new.id).map(|old| old.earlier_versions_after(new)).unwrap_or_default();
+                // The weakest mode that keeps out those whose commits the new version would fail, and others who define the table.
+                let mode = match new.earlier {
+                    EarlierVersions { reads: 0, .. } => LockMode::AccessExclusive,
+                    EarlierVersions { writes: 0, .. } => LockMode::ShareRowExclusive,
+                    _ => LockMode::ShareUpdateExclusive,
+                };
+                self.redefined.push((new.id, mode));
+            }
+            CatalogChange::DropTable { id, .. } | CatalogChange::DropView(id) => self.redefined.push((*id, LockMode::AccessExclusive)),
+            CatalogChange::CreateView { view, replace: true } => self.redefined.push((view.id, LockMode::AccessExclusive)),
+            _ => {}
+        }
         if let CatalogChange::DropTable { id, .. } = &change {
             self.writes.remove(id);
             if self.changes.iter().any(|c| matches!(c, CatalogChange::CreateTable(def) if def.id == *id)) {
                 // Created and dropped by the same transaction: the log need not hear of it.
-                self.changes.retain(|c| c.relation() != Some(*id));
+                Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
                 Arc::make_mut(&mut self.catalog).apply(&change);
                 return Ok(());
             }
@@ -395,14 +475,14 @@ impl Transaction {
         if let CatalogChange::DropSequence(id) = &change
             && self.changes.iter().any(|c| matches!(c, CatalogChange::CreateSequence(def) if def.id == *id))
         {
-            self.changes.retain(|c| c.relation() != Some(*id));
+            Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
             Arc::make_mut(&mut self.catalog).apply(&change);
             return Ok(());
         }
         let rights = first_rights(&change, &self.catalog, self.role);
         for change in std::iter::once(change).chain(rights) {
             Arc::make_mut(&mut self.catalog).apply(&change);
-            self.changes.push(change);
+            Arc::make_mut(&mut self.changes).push(change);
         }
         Ok(())
     }
@@ -426,7 +506,8 @@ impl Transaction {
                 self.write_snapshot.get_or_insert(self.view.lsn);
             }
         }
-        Ok(self.writes.entry(table).or_insert_with(|| PendingWrite { version, ..PendingWrite::default() }))
+        let unseen_from = || self.view.tables.get(&table).map(|rows| rows.next_row_id).unwrap_or_default();
+        Ok(self.writes.entry(table).or_insert_with(|| PendingWrite { version, unseen_from: unseen_from(), ..PendingWrite::default() }))
     }
 
     /// The pending write of a table, if there is one.
@@ -442,8 +523,12 @@ impl Transaction {
 
     /// Removes all rows of a table.
     pub(crate) fn truncate(&mut self, what: &str, permit: Permit<'_>) -> Result<(), SqlError> {
-        let write = self.write(what, permit.table().id, permit.table().version)?;
-        *write = PendingWrite { version: write.version, truncate: true, ..PendingWrite::default() };
+        let table = permit.table();
+        // Under its lock all rows go, also those that the transaction's snapshot does not have.
+        let is_locked = self.locks.holds(quire_types::LockName::Table(table.id), LockMode::Exclusive);
+        let table_checked_at = is_locked.then(|| self.locks.newest(self.view.lsn).map_or(self.view.lsn, |newest| newest.lsn));
+        let write = self.write(what, table.id, table.version)?;
+        *write = PendingWrite { version: write.version, truncate: true, table_checked_at, ..PendingWrite::default() };
         Ok(())
     }
 
@@ -463,11 +548,11 @@ impl Transaction {
         if let Some(write) = self.writes.get_mut(&def.id) {
             write.version = def.version;
             write.batches = widened(&def, &write.batches)?;
-            let moved = |key: &KeyAssert| {
+            let moved = |(key, lsn): &(KeyAssert, Lsn)| {
                 let constraint = ordinals.iter().position(|old| *old == Some(key.constraint))?;
-                Some(KeyAssert { constraint: constraint as u32, ..*key })
+                Some((KeyAssert { constraint: constraint as u32, ..*key }, *lsn))
             };
-            for keys in [&mut write.keys, &mut write.key_reads] {
+            for keys in [&mut write.keys.named, &mut write.key_reads.named] {
                 *keys = keys.iter().filter_map(moved).collect();
             }
         }
@@ -521,7 +606,7 @@ impl Transaction {
     /// Defines a sequence anew. What the transaction itself has made goes to the log once, as it is at the end.
     pub(crate) fn redefine_sequence(&mut self, old: &SequenceDef, new: SequenceDef) -> Result<(), SqlError> {
         self.check_writable("ALTER SEQUENCE")?;
-        let own = self.changes.iter_mut().find_map(|change| match change {
+        let own = Arc::make_mut(&mut self.changes).iter_mut().find_map(|change| match change {
             CatalogChange::CreateSequence(sequence) | CatalogChange::ReplaceSequence { sequence, .. } if sequence.id == new.id => {
                 Some(sequence)
             }
@@ -540,7 +625,7 @@ impl Transaction {
 
     /// Where the session has brought sequences that the transaction defines.
     pub(crate) fn settle_sequences(&mut self, own: &OwnSequences) {
-        for change in &mut self.changes {
+        for change in Arc::make_mut(&mut self.changes) {
             if let CatalogChange::CreateSequence(sequence) | CatalogChange::ReplaceSequence { sequence, .. } = change
                 && let Some(position) = own.uncommitted(sequence.id)
             {
@@ -551,14 +636,16 @@ impl Transaction {
 
     /// Whether it can be committed, or change a row more, in no time.
     pub(crate) fn is_small(&self) -> bool {
-        let size =
-            |write: &PendingWrite| write.batch_rows() as u64 + write.deleted.len() + (write.keys.len() + write.key_reads.len()) as u64;
+        let size = |write: &PendingWrite| {
+            write.batch_rows() as u64 + write.deleted.len() + (write.keys.named.len() + write.key_reads.named.len()) as u64
+        };
         self.changes.is_empty() && !self.deferred.is_waiting() && self.writes.values().map(size).sum::<u64>() <= SMALL_MAX
     }
 
     /// Whether any session could go on with it, and commit it: it is small, and has nothing but rows, none of them temporary.
     pub(crate) fn changes_few_rows_only(&self) -> bool {
-        let says_nothing = self.notifications.is_empty() && self.said.is_empty() && self.locks.is_empty();
+        let says_nothing =
+            self.notifications.is_empty() && self.said.is_empty() && self.clause_locks.is_empty() && !self.locks.are_certified();
         let has_loaded = self.writes.values().any(|write| !write.segments.is_empty());
         self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded
     }
@@ -567,30 +654,7 @@ impl Transaction {
     pub(crate) fn tell(&mut self) -> Vec<Notification> {
         let mut seen = HashSet::new();
         self.notifications.retain(|told| seen.insert(told.clone()));
-        self.notifications.clone()
-    }
-
-    /// The commit to send.
-    pub(crate) fn into_commit(self) -> Result<Commit, SqlError> {
-        let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
-        self.locks.iter().for_each(|lock| lock.add_to(&mut reads));
-        if let Some(certified) = self.certified_reads() {
-            certified.add_to(&mut reads);
-        }
-        let catalog = self.catalog;
-        let is_temp = |id: &TableId| catalog.tables.get(id).is_some_and(|table| table.schema == TEMP_SCHEMA);
-        let writes =
-            self.writes.into_iter().filter(|(id, write)| !write.is_empty() && !is_temp(id)).map(|(table, write)| write.into_write(table));
-        Ok(Commit {
-            txn_id: self.id,
-            snapshot: self.write_snapshot.unwrap_or(self.view.lsn),
-            isolation: self.isolation,
-            catalog: self.changes,
-            writes: writes.collect::<Result<_, _>>()?,
-            reads: reads.into_values().filter(|read| !read.is_empty()).collect(),
-            needs: self.needs,
-            notifications: self.notifications,
-        })
+        self.notifications.iter().cloned().collect()
     }
 }
 

@@ -13,6 +13,7 @@ use quire_types::{Commit, LogEntry, Outcome, SegmentMeta, TxnId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore};
 use tonic::Status;
 
+use super::locks::Committing;
 use super::propose_status;
 use crate::replica::Replica;
 
@@ -55,8 +56,13 @@ impl Decisions {
         Arc::new(Decisions { replica, proposals: Semaphore::new(PROPOSALS_MAX), objects, uploads, under_way: Mutex::default() })
     }
 
-    /// What becomes of each commit. Those that are not under way yet are proposed together, `delay` from now.
-    pub(crate) async fn decide(self: &Arc<Self>, commits: Vec<Commit>, delay: Duration) -> Result<Vec<Outcome>, Status> {
+    /// What becomes of each commit. Those that are not under way yet are proposed together, `delay` from now. Their locks stay
+    /// until they are decided.
+    pub(crate) async fn decide(
+        self: &Arc<Self>,
+        commits: Vec<(Commit, Option<Committing>)>,
+        delay: Duration,
+    ) -> Result<Vec<Outcome>, Status> {
         let mut outcomes = Vec::with_capacity(commits.len());
         for (decision, place) in self.begin(commits, delay) {
             let decided = decision.await?;
@@ -65,10 +71,11 @@ impl Decisions {
         Ok(outcomes)
     }
 
-    fn begin(self: &Arc<Self>, commits: Vec<Commit>, delay: Duration) -> Vec<(Decision, usize)> {
+    fn begin(self: &Arc<Self>, commits: Vec<(Commit, Option<Committing>)>, delay: Duration) -> Vec<(Decision, usize)> {
         let mut under_way = self.under_way.lock();
-        let known: Vec<Option<(Decision, usize)>> = commits.iter().map(|commit| under_way.get(&commit.txn_id).cloned()).collect();
-        let new: Vec<Commit> = commits.into_iter().zip(&known).filter(|(_, known)| known.is_none()).map(|(commit, _)| commit).collect();
+        let known: Vec<Option<(Decision, usize)>> = commits.iter().map(|(commit, _)| under_way.get(&commit.txn_id).cloned()).collect();
+        let (new, locks): (Vec<_>, Vec<_>) =
+            commits.into_iter().zip(&known).filter(|(_, known)| known.is_none()).map(|(commit, _)| commit).unzip();
         if new.is_empty() {
             return known.into_iter().flatten().collect();
         }
@@ -76,7 +83,13 @@ impl Decisions {
         let (this, ends) = (self.clone(), Ends { decisions: self.clone(), ids: ids.clone() });
         let decision = async move {
             let _ends = ends;
-            this.propose(new, delay).await.map(Arc::from)
+            let outcomes = this.propose(new, delay).await?;
+            locks
+                .into_iter()
+                .zip(&outcomes)
+                .filter_map(|(locks, outcome)| Some((locks?, outcome)))
+                .for_each(|(locks, outcome)| locks.end(outcome));
+            Ok(Arc::from(outcomes))
         };
         let decision: Decision = decision.boxed().shared();
         for (place, id) in ids.into_iter().enumerate() {

@@ -1,7 +1,7 @@
-//! Advisory locks: a stream is a session's, and only the leader has any.
+//! The service of locks, which only the leader has. A session's [advisory locks](advisory) have a stream of their own; the
+//! [locks of transactions](transactions) belong to their compute node's connection.
 //!
-//! The lead passes from one node to another without a word between them, so each does its part that never two grant the same lock. Who led
-//! before ends its streams as soon as it does not lead any more, or cannot make sure of it. Who leads now grants nothing for a while.
+//! All locks end with the lead. The log certifies what the locks of transactions guard, so a new leader grants those at once.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -13,28 +13,29 @@ use parking_lot::Mutex;
 use quire_kit::clock::Instant;
 use quire_kit::{Shutdown, clock, task};
 use quire_proto::v1;
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::UnboundedReceiverStream;
+use quire_types::{LockMode, LockName, Term};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::propose_status;
-use crate::locks::{Answer, Asked, Key, LockTable, Mode, SessionId};
+use crate::locks::{Asked, ClientId, Event, Listed, LockTable, OwnerId};
 use crate::replica::Replica;
 
-/// Between two looks at whether this node still leads.
+mod advisory;
+mod transactions;
+pub(crate) use transactions::Committing;
+
+/// Between two looks at whether this node still leads, and whether compute nodes are silent.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A majority answers within milliseconds, and on a machine that is overrun within this.
 const CONFIRM_MAX: Duration = Duration::from_secs(1);
-/// For so long a new leader grants nothing. One that was cut off knows a second later (its lease), and then looks and asks once more; by then
-/// nobody has been elected for 1.5 s at the earliest.
-const SETTLING: Duration = Duration::from_secs(1);
-const _: () = assert!(1000 + LOOK_INTERVAL.as_millis() + CONFIRM_MAX.as_millis() < 1500 + SETTLING.as_millis(), "two may grant one lock");
-/// A caller waits so long for a new leader to begin; then it looks for another.
-const BEGIN_MAX: Duration = Duration::from_secs(2);
-/// A wait that takes so long is looked at: it may be one for itself. As PostgreSQL's `deadlock_timeout`.
-const DEADLOCK_AFTER: Duration = Duration::from_secs(1);
+/// PostgreSQL's default of `deadlock_timeout`, for a request that names none.
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Between two looks at whether compute nodes have surrendered their cached locks.
+const SURRENDER_INTERVAL: Duration = Duration::from_millis(5);
+/// A list of all locks waits so long for them.
+const SURRENDER_MAX: Duration = Duration::from_secs(1);
 
-type Replies = mpsc::UnboundedSender<Result<v1::LockReply, Status>>;
+type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The locks' service. Clones share the locks.
 #[derive(Clone)]
@@ -46,59 +47,85 @@ pub(crate) struct LockService {
 #[derive(Default)]
 struct State {
     table: LockTable,
-    streams: BTreeMap<SessionId, Open>,
-    last_session: u64,
+    sessions: BTreeMap<ClientId, advisory::Stream>,
+    nodes: BTreeMap<ClientId, transactions::Node>,
+    /// When the waiting owners began to wait, in microseconds since 1970.
+    waits_since: BTreeMap<OwnerId, u64>,
+    /// The term in which the locks were granted.
+    term: Term,
     /// Since when this node leads, as far as it knows.
     leads_since: Option<Instant>,
 }
 
-/// A session's stream.
-struct Open {
-    /// One for each request, and a session has one request under way: never more than a few wait here.
-    replies: Replies,
-    /// Dropped with this, which tells who reads the requests.
-    _is_open: oneshot::Sender<()>,
-    /// What the session's client knows it by.
-    pid: i32,
-}
-
 impl State {
-    /// A new session, unless this node has ceased to lead.
-    fn open(&mut self, replies: Replies) -> Option<(SessionId, oneshot::Receiver<()>)> {
-        self.leads_since?;
-        self.last_session += 1;
-        let session = SessionId(self.last_session);
-        let (is_open, ended) = oneshot::channel();
-        self.streams.insert(session, Open { replies, _is_open: is_open, pid: 0 });
-        Some((session, ended))
-    }
-
-    fn tell(&self, asked: Asked, outcome: v1::LockOutcome) {
-        if let Some(stream) = self.streams.get(&asked.session) {
-            // Who is gone has dropped its end.
-            let _gone = stream.replies.send(Ok(v1::LockReply { id: asked.request, outcome: outcome.into() }));
+    /// Tells the clients what the table has collected for them.
+    fn deliver(&mut self) {
+        use v1::lock_answer::Status;
+        for event in self.table.take_events() {
+            let (asked, status, cycle) = match event {
+                Event::Granted(asked) => (asked, Status::Done, vec![]),
+                Event::Busy(asked) => (asked, Status::Busy, vec![]),
+                Event::Deadlock(asked, cycle) => (asked, Status::Deadlock, cycle.iter().map(|wait| self.listed(wait)).collect()),
+                Event::Revoke(client, table) => {
+                    self.nodes.get(&client).into_iter().for_each(|node| node.revoke(table));
+                    continue;
+                }
+            };
+            if let Some(node) = self.nodes.get(&asked.owner.client) {
+                node.tell(v1::lock_event::Event::Answer(v1::LockAnswer {
+                    request: asked.request,
+                    status: status.into(),
+                    cycle,
+                    ..Default::default()
+                }));
+            } else if let Some(stream) = self.sessions.get(&asked.owner.client) {
+                stream.tell(asked.request, advisory::outcome(status));
+            }
         }
     }
 
-    fn tell_granted(&self, granted: Vec<Asked>) {
-        granted.into_iter().for_each(|asked| self.tell(asked, v1::LockOutcome::Done));
-    }
-
-    /// The end of a session, with the reason if it is not its own.
-    fn close(&mut self, session: SessionId, why: Option<Status>) {
-        if let (Some(stream), Some(why)) = (self.streams.remove(&session), why) {
-            let _gone = stream.replies.send(Err(why));
+    /// Ends a client with its locks, and tells it the reason if the end is not its own.
+    fn close(&mut self, client: ClientId, why: Option<&Status>) {
+        if let (Some(stream), Some(why)) = (self.sessions.remove(&client), why) {
+            stream.end(why);
         }
-        let granted = self.table.close(session);
-        self.tell_granted(granted);
+        if let (Some(node), Some(why)) = (self.nodes.remove(&client), why) {
+            node.end(why);
+        }
+        self.table.close(client);
+        self.deliver();
     }
 
-    /// The end of all of them: nobody's turn comes.
+    /// Ends all clients: nobody's turn comes.
     fn end(&mut self, why: &Status) {
-        self.leads_since = None;
-        self.table = LockTable::default();
-        for stream in std::mem::take(&mut self.streams).into_values() {
-            let _gone = stream.replies.send(Err(why.clone()));
+        let ended = std::mem::take(self);
+        ended.sessions.into_values().for_each(|stream| stream.end(why));
+        ended.nodes.into_values().for_each(|node| node.end(why));
+    }
+
+    /// Ends the locks of an earlier term: another node may have led since.
+    fn lead_in(&mut self, term: Term) {
+        if term > self.term {
+            self.end(&Status::unavailable("this node has led with an interruption"));
+            self.term = term;
+        }
+    }
+
+    fn listed(&self, Listed { name, mode, owner, pid, blockers }: &Listed) -> v1::ListedLock {
+        let lock = match *name {
+            LockName::Advisory { database, key, is_pair } => {
+                Some(v1::AdvisoryLock { key, is_pair, is_shared: *mode == LockMode::Share, database: database.0 })
+            }
+            _ => None,
+        };
+        v1::ListedLock {
+            lock,
+            pid: *pid,
+            is_granted: blockers.is_none(),
+            any: Some((*name, *mode).into()),
+            blockers: blockers.clone().unwrap_or_default(),
+            transaction: owner.client.0.wrapping_add(owner.number) as u32,
+            waits_since_us: blockers.as_ref().and(self.waits_since.get(owner)).copied().unwrap_or_default(),
         }
     }
 }
@@ -108,7 +135,7 @@ impl LockService {
         LockService { replica, state: Arc::default() }
     }
 
-    /// Ends all streams when this node does not lead any more, and when it stops: a session may last for days, and nobody waits for it.
+    /// Ends all locks when this node does not lead any more or stops, and those of a compute node that is silent.
     pub(crate) async fn run(self, shutdown: Shutdown) {
         loop {
             tokio::select! {
@@ -116,19 +143,26 @@ impl LockService {
                 () = shutdown.triggered() => break,
                 () = clock::sleep(LOOK_INTERVAL) => {}
             }
-            // Without sessions it need not be certain.
-            let is_used = !self.state.lock().streams.is_empty();
-            let leads = match is_used {
+            // Only advisory locks need certainty: nothing certifies them.
+            let has_sessions = !self.state.lock().sessions.is_empty();
+            let leads = match has_sessions {
                 true => self.confirm().await,
                 false if self.replica.is_leader() => Ok(()),
                 false => Err(Status::unavailable("this node does not lead the log")),
             };
+            let term = self.replica.term();
             let mut state = self.state.lock();
             match leads {
-                Ok(()) => state.leads_since = state.leads_since.or_else(|| Some(clock::now())),
+                Ok(()) => {
+                    state.lead_in(term);
+                    state.leads_since.get_or_insert_with(clock::now);
+                    state.close_silent_nodes();
+                    let State { waits_since, table, .. } = &mut *state;
+                    waits_since.retain(|owner, _| table.waits(*owner));
+                }
                 Err(status) => {
-                    if !state.streams.is_empty() {
-                        tracing::info!(sessions = state.streams.len(), reason = status.message(), "advisory locks end with the lead");
+                    if !state.sessions.is_empty() {
+                        tracing::info!(sessions = state.sessions.len(), reason = status.message(), "advisory locks end with the lead");
                     }
                     state.end(&status);
                 }
@@ -143,124 +177,73 @@ impl LockService {
         clock::timeout(CONFIRM_MAX, self.replica.linearize()).await.map_err(late)?.map_err(propose_status)
     }
 
-    /// Waits until this node has led for long enough to grant locks.
-    async fn settled(&self) -> Result<(), Status> {
-        let began = clock::now();
-        loop {
-            self.confirm().await?;
-            if self.state.lock().leads_since.is_some_and(|since| clock::since(since) >= SETTLING) {
-                return Ok(());
+    /// Starts the timers of a request that has begun to wait. The times are in milliseconds, and 0 says that the request names none.
+    fn watch(&self, state: &mut State, asked: Asked, timeout_ms: u32, deadlock_timeout_ms: u32) {
+        state.waits_since.insert(asked.owner, clock::wall().as_micros() as u64);
+        let time = |ms: u32| (ms > 0).then(|| Duration::from_millis(ms.into()));
+        let shared = self.state.clone();
+        let search = async move {
+            clock::sleep(time(deadlock_timeout_ms).unwrap_or(DEADLOCK_TIMEOUT)).await;
+            while changing(&shared, |table| table.search_deadlock(asked)) {
+                clock::sleep(SURRENDER_INTERVAL).await;
             }
-            if clock::since(began) >= BEGIN_MAX {
-                return Err(Status::unavailable("this node has only begun to lead"));
+        };
+        let shared = self.state.clone();
+        let time_out = async move {
+            let Some(timeout) = time(timeout_ms) else { return };
+            clock::sleep(timeout).await;
+            changing(&shared, |table| table.lose_patience(asked));
+        };
+        // A setting may be hours, and most waits are over in milliseconds.
+        let shared = self.state.clone();
+        let is_over = async move {
+            clock::sleep(DEADLOCK_TIMEOUT).await;
+            while changing(&shared, |table| table.is_queued(asked)) {
+                clock::sleep(DEADLOCK_TIMEOUT).await;
             }
-            clock::sleep(LOOK_INTERVAL).await;
-        }
-    }
-
-    /// Does what a session asks for, one request after the other.
-    async fn serve(self, session: SessionId, mut requests: Streaming<v1::LockRequest>, mut ended: oneshot::Receiver<()>) {
-        let why = loop {
-            let request = tokio::select! {
+        };
+        task::spawn("lock wait", async move {
+            tokio::select! {
                 biased;
-                _ = &mut ended => return,
-                request = requests.message() => request,
-            };
-            match request {
-                Ok(Some(request)) => {
-                    if let Err(status) = self.answer(session, request).await {
-                        break Some(status);
-                    }
-                }
-                Ok(None) | Err(_) => break None,
+                _ = futures::future::join(search, time_out) => {}
+                () = is_over => {}
             }
-        };
-        self.state.lock().close(session, why);
-    }
-
-    async fn answer(&self, session: SessionId, request: v1::LockRequest) -> Result<(), Status> {
-        let action = v1::LockAction::try_from(request.action).map_err(|_| Status::invalid_argument("action"))?;
-        let asked = Asked { session, request: request.id };
-        self.confirm().await?;
-        let mut state = self.state.lock();
-        let Some(stream) = state.streams.get_mut(&session) else {
-            return Ok(()); // it was ended meanwhile, and told why
-        };
-        stream.pid = request.pid;
-        if action != v1::LockAction::GiveUp && state.table.waits(session) {
-            return Err(Status::invalid_argument("a request before the reply to the last one"));
-        }
-        let outcome = match action {
-            v1::LockAction::Confirm => v1::LockOutcome::Done,
-            v1::LockAction::GiveUp => {
-                let granted = state.table.give_up(asked);
-                state.tell_granted(granted);
-                return Ok(());
-            }
-            v1::LockAction::GiveBack => {
-                for (key, mode) in request.locks.iter().map(named) {
-                    let granted = state.table.give_back(session, key, mode);
-                    state.tell_granted(granted);
-                }
-                v1::LockOutcome::Done
-            }
-            v1::LockAction::Take | v1::LockAction::Try => {
-                let [lock] = request.locks.as_slice() else { return Err(Status::invalid_argument("not one lock")) };
-                let (key, mode) = named(lock);
-                match state.table.ask(asked, key, mode, action == v1::LockAction::Take) {
-                    Answer::Granted => v1::LockOutcome::Done,
-                    Answer::Busy => v1::LockOutcome::Busy,
-                    Answer::Full => v1::LockOutcome::Full,
-                    Answer::Waits => {
-                        task::spawn("deadlock", end_circle(self.state.clone(), asked));
-                        return Ok(());
-                    }
-                }
-            }
-        };
-        state.tell(asked, outcome);
-        Ok(())
+        });
     }
 }
 
-/// Refuses a request that still waits after a while if it closes a circle of sessions that wait for each other. One look is enough: a circle
-/// is complete when the last of them begins to wait.
-async fn end_circle(state: Arc<Mutex<State>>, asked: Asked) {
-    clock::sleep(DEADLOCK_AFTER).await;
+/// Changes the table, and delivers what comes of the change.
+fn changing<T>(state: &Mutex<State>, change: impl FnOnce(&mut LockTable) -> T) -> T {
     let mut state = state.lock();
-    if state.table.closes_circle(asked) {
-        let granted = state.table.give_up(asked);
-        state.tell(asked, v1::LockOutcome::Deadlock);
-        state.tell_granted(granted);
-    }
-}
-
-fn named(lock: &v1::AdvisoryLock) -> (Key, Mode) {
-    let mode = if lock.is_shared { Mode::Shared } else { Mode::Exclusive };
-    (Key { database: lock.database, key: lock.key, is_pair: lock.is_pair }, mode)
+    let result = change(&mut state.table);
+    state.deliver();
+    result
 }
 
 #[tonic::async_trait]
 impl v1::locks_server::Locks for LockService {
-    type HoldStream = Pin<Box<dyn Stream<Item = Result<v1::LockReply, Status>> + Send>>;
+    type ConnectStream = Replies<v1::LockEvent>;
+    type HoldStream = Replies<v1::LockReply>;
 
-    async fn list(&self, _: Request<v1::ListLocksRequest>) -> Result<Response<v1::ListLocksReply>, Status> {
+    async fn connect(&self, _: Request<v1::ConnectRequest>) -> Result<Response<Self::ConnectStream>, Status> {
         self.confirm().await?;
-        let state = self.state.lock();
-        let locks = state.table.all().map(|(Key { database, key, is_pair }, mode, session, is_granted)| v1::ListedLock {
-            lock: Some(v1::AdvisoryLock { key, is_pair, is_shared: mode == Mode::Shared, database }),
-            pid: state.streams.get(&session).map_or(0, |stream| stream.pid),
-            is_granted,
-        });
-        Ok(Response::new(v1::ListLocksReply { locks: locks.collect() }))
+        Ok(Response::new(self.open_connection()))
     }
 
     async fn hold(&self, request: Request<Streaming<v1::LockRequest>>) -> Result<Response<Self::HoldStream>, Status> {
-        self.settled().await?;
-        let (replies, outgoing) = mpsc::unbounded_channel();
-        let opened = self.state.lock().open(replies);
-        let (session, ended) = opened.ok_or_else(|| Status::unavailable("this node does not lead any more"))?;
-        task::spawn("session's locks", self.clone().serve(session, request.into_inner(), ended));
-        Ok(Response::new(Box::pin(UnboundedReceiverStream::new(outgoing))))
+        self.open_stream(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list(&self, request: Request<v1::ListLocksRequest>) -> Result<Response<v1::ListLocksReply>, Status> {
+        self.confirm().await?;
+        if request.into_inner().with_cached {
+            changing(&self.state, LockTable::revoke_all);
+            let began = clock::now();
+            while changing(&self.state, |table| table.is_revoking()) && clock::since(began) < SURRENDER_MAX {
+                clock::sleep(SURRENDER_INTERVAL).await;
+            }
+        }
+        let state = self.state.lock();
+        Ok(Response::new(v1::ListLocksReply { locks: state.table.list().iter().map(|listed| state.listed(listed)).collect() }))
     }
 }

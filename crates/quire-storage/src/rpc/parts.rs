@@ -3,14 +3,14 @@
 
 use prost::Message;
 use quire_proto::v1;
-use quire_types::{Change, View};
+use quire_types::{Change, RowSet, View};
 
 use crate::replica::Since;
 
 /// A message is full at so many bytes. One change alone may be larger; it came in a message itself.
 const PART_BYTES: usize = 4 << 20;
-/// Deleted rows in one change: at most 20 bytes each, where no two are near each other.
-const ROWS_MAX: usize = 128 << 10;
+/// Deleted rows in one change, by `RowSet::words`: at most 20 bytes each, where no two rows are near each other.
+const ROWS_MAX: u64 = 128 << 10;
 /// Names of segments in one list: at most 28 bytes each, mostly 15.
 const NAMES_MAX: usize = 128 << 10;
 
@@ -46,8 +46,19 @@ pub(crate) fn of(since: Since, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Ite
 /// One change, or several that come to the same.
 fn messages(change: &Change) -> Vec<v1::Change> {
     match change {
-        Change::RowsDeleted { table, rows } if rows.len() > ROWS_MAX => {
-            rows.chunks(ROWS_MAX).map(|rows| (&Change::RowsDeleted { table: *table, rows: rows.to_vec() }).into()).collect()
+        Change::RowsDeleted { table, rows } if rows.words() > ROWS_MAX => {
+            let (mut parts, mut words) = (vec![RowSet::default()], 0);
+            for chunk in rows.chunks().map(|number| rows.chunk(number)) {
+                words += chunk.words();
+                match parts.last_mut().filter(|_| words <= ROWS_MAX) {
+                    Some(part) => part.add(&chunk),
+                    None => {
+                        words = chunk.words();
+                        parts.push(chunk);
+                    }
+                }
+            }
+            parts.into_iter().map(|rows| (&Change::RowsDeleted { table: *table, rows }).into()).collect()
         }
         change => vec![change.into()],
     }
@@ -104,11 +115,11 @@ mod tests {
     fn many_deleted_rows_are_several_changes() {
         // one in each container of the bitmap
         let rows: Vec<RowId> = (0..1_000_000).map(|i| RowId(i << 16)).collect();
-        let parts = cut(vec![Change::RowsDeleted { table: TableId(1), rows: rows.clone() }]);
+        let parts = cut(vec![Change::RowsDeleted { table: TableId(1), rows: rows.iter().copied().collect() }]);
         assert!(parts.len() > 1 && parts.iter().all(|part| part.encoded_len() <= PART_BYTES + 1024));
         let told = parts.into_iter().flat_map(|part| part.changes).map(|change| Change::try_from(change).expect("a change"));
         let told = told.flat_map(|change| match change {
-            Change::RowsDeleted { rows, .. } => rows,
+            Change::RowsDeleted { rows, .. } => rows.iter().collect::<Vec<_>>(),
             other => panic!("{other:?}"),
         });
         assert!(told.eq(rows));

@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::decisions::Decisions;
+use super::locks::LockService;
 use super::{descriptions, listen, propose_status};
 use crate::archive::past::{Past, PastError};
 use crate::archive::replay::RestoreTarget;
@@ -27,6 +28,9 @@ use crate::space::Space;
 const CATCH_UP: Duration = Duration::from_secs(5);
 /// Batches in one read.
 const BATCHES_MAX: usize = 65_536;
+
+/// A commit that waits for another transaction's is tried again after this time.
+const HELD_UP_DELAY: Duration = Duration::from_millis(5);
 
 /// Rows that go along with a snapshot. More is worth a request of its own.
 const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
@@ -44,6 +48,7 @@ pub(crate) struct StorageService {
     replica: Arc<Replica>,
     decisions: Arc<Decisions>,
     guards: Guards,
+    locks: LockService,
     /// Ends the calls that stay open.
     stopping: Shutdown,
 }
@@ -66,9 +71,9 @@ pub(crate) struct Guards {
 }
 
 impl StorageService {
-    pub(crate) fn new(replica: Arc<Replica>, guards: Guards, stopping: Shutdown) -> StorageService {
+    pub(crate) fn new(replica: Arc<Replica>, guards: Guards, locks: LockService, stopping: Shutdown) -> StorageService {
         let decisions = Decisions::new(replica.clone(), guards.objects.clone(), guards.uploads.clone());
-        StorageService { replica, decisions, guards, stopping }
+        StorageService { replica, decisions, guards, locks, stopping }
     }
 
     /// Waits until this node has applied the LSN.
@@ -77,10 +82,12 @@ impl StorageService {
         caught_up.await.map_err(|_| Status::unavailable("this node has not caught up with the log"))
     }
 
-    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(Since, Duration), Status> {
+    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(Since, Duration, Option<v1::LockAnswers>), Status> {
         let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
+        // The snapshot comes after the locks, so it has the commits of their earlier holders.
+        let locks = request.locks.and_then(|operations| self.locks.operate(operations));
         let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
-        Ok((since.ok_or_else(|| Status::unavailable("the log is being set up"))?, lease))
+        Ok((since.ok_or_else(|| Status::unavailable("the log is being set up"))?, lease, locks))
     }
 
     async fn snapshot_parts(&self, request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
@@ -89,14 +96,17 @@ impl StorageService {
         let result = self.take_snapshot(request).await;
         let milliseconds = clock::since(began).as_secs_f64() * 1e3;
         match &result {
-            Ok((since, _)) => {
+            Ok((since, ..)) => {
                 tracing::debug!(rpc = "snapshot", known_lsn, lsn = since.lsn.0, full = since.full, milliseconds, outcome = "ok")
             }
             Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
         }
-        let (since, lease) = result?;
+        let (since, lease, mut locks) = result?;
         let rows = rows_along(&since);
-        let leased = move |part| Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, ..part });
+        let leased = move |part: v1::SnapshotReply| {
+            let locks = if part.continues { None } else { locks.take() };
+            Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, ..part })
+        };
         Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(leased))))
     }
 
@@ -139,7 +149,8 @@ impl StorageService {
         if request.commits.is_empty() {
             return Err(Status::invalid_argument("no commit in the request"));
         }
-        let v1::CommitRequest { commits, lets_wait, waited, .. } = request;
+        let v1::CommitRequest { commits, lets_wait, waited, mut locks, .. } = request;
+        locks.resize_with(commits.len(), Default::default);
         let commits = commits.into_iter().map(Commit::try_from).collect::<Result<Vec<_>, _>>();
         let commits = commits.map_err(|e| Status::invalid_argument(e.to_string()))?;
         let bytes: usize = commits.iter().map(Commit::bytes).sum();
@@ -148,14 +159,25 @@ impl StorageService {
         }
         self.replica.check_leads().map_err(propose_status)?;
         self.guards.space.check().map_err(Status::resource_exhausted)?;
-        let delays = self.delays(&commits, &waited);
+        let mut delays = self.delays(&commits, &waited);
+        let commits: Vec<_> = commits.into_iter().zip(locks).collect();
+        let with_locks = |(mut commit, locks): (Commit, v1::CommitLocks)| {
+            let committing = self.locks.begin_commit(&mut commit, &locks);
+            (commit, committing)
+        };
         if !lets_wait {
+            while commits.iter().any(|(commit, locks)| self.locks.holds_up(commit, locks)) {
+                clock::sleep(HELD_UP_DELAY).await;
+            }
             let longest = delays.into_iter().max().unwrap_or_default();
-            let outcomes = self.decisions.decide(commits, longest).await?;
+            let outcomes = self.decisions.decide(commits.into_iter().map(with_locks).collect(), longest).await?;
             return Ok(outcomes.into_iter().map(Answer::Decided).collect());
         }
         // The caller sends those again that are held up: nobody waits for another's table.
-        let now = commits.into_iter().zip(&delays).filter(|(_, delay)| delay.is_zero()).map(|(commit, _)| commit).collect();
+        for (delay, _) in delays.iter_mut().zip(&commits).filter(|(_, (commit, locks))| self.locks.holds_up(commit, locks)) {
+            *delay = HELD_UP_DELAY.max(*delay);
+        }
+        let now = commits.into_iter().zip(&delays).filter(|(_, delay)| delay.is_zero()).map(|(commit, _)| with_locks(commit)).collect();
         let mut outcomes = self.decisions.decide(now, Duration::ZERO).await?.into_iter();
         let answer = |delay: Duration| match delay.is_zero() {
             true => outcomes.next().map(Answer::Decided),

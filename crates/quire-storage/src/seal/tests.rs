@@ -17,6 +17,7 @@ fn table() -> TableDef {
         version: 1,
         columns: vec![column(1, "k", SqlType::Int8), column(2, "v", SqlType::Text)],
         next_column_id: ColumnId(3),
+        earlier: Default::default(),
         constraints: vec![],
         clustering: vec![ColumnId(1)],
         row_security: Default::default(),

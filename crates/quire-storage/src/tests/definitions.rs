@@ -23,6 +23,7 @@ fn table(id: TableId, version: u64, columns: u32, index: &str) -> TableDef {
         version,
         columns: (1..=columns).map(|n| ColumnDef::new(ColumnId(n), format!("c{n}"), SqlType::Int8)).collect(),
         next_column_id: ColumnId(9),
+        earlier: Default::default(),
         constraints: vec![ConstraintDef::new(
             format!("{index}{id}"),
             ConstraintKind::Index { columns: vec![ColumnId(1)], unique: false, form: None },
@@ -149,6 +150,7 @@ fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> 
             reads: vec![],
             needs: vec![],
             notifications: vec![],
+            lacks_locks: false,
         };
         let applied = state.apply(LogEntry::Commit(commit));
         assert!(applied.outcome.committed().is_some(), "{:?}", applied.outcome);

@@ -127,6 +127,7 @@ impl World {
             reads: vec![],
             needs: vec![],
             notifications: vec![],
+            lacks_locks: false,
         }))
     }
 

@@ -95,7 +95,7 @@ impl Client {
 
     /// When a snapshot was asked for, and how it begins.
     async fn first_part(&mut self, log: &str, known: Lsn) -> Option<(Instant, v1::SnapshotReply)> {
-        let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, names_only: false };
+        let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, ..Default::default() };
         let answer = self.ask(|line| {
             let request = request.clone();
             async move { Ok((clock::now(), storage(line).snapshot(request).await?.into_inner().message().await?)) }

@@ -191,6 +191,7 @@ fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit {
         reads: vec![],
         needs: vec![],
         notifications: vec![],
+        lacks_locks: false,
     }
 }
 

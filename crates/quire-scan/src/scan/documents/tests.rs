@@ -68,6 +68,7 @@ fn table() -> TableDef {
         version: 1,
         columns: vec![ColumnDef::new(ColumnId(0), "id", SqlType::Int4), ColumnDef::new(ColumnId(1), "data", SqlType::Jsonb)],
         next_column_id: ColumnId(2),
+        earlier: Default::default(),
         constraints: vec![],
         clustering: vec![],
         row_security: Default::default(),

@@ -12,6 +12,7 @@ fn table() -> TableDef {
         version: 1,
         columns: vec![column(1, "k"), column(2, "later")],
         next_column_id: ColumnId(3),
+        earlier: Default::default(),
         constraints: vec![],
         clustering: vec![ColumnId(1)],
         row_security: Default::default(),

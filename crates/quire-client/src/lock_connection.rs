@@ -1,0 +1,245 @@
+//! The node's connection to the leader's lock table, which all its transactions share.
+//!
+//! Operations wait here for the next request for a snapshot, so a statement that knows its rows locks them without a round trip of its own.
+//! The ends of waits arrive on a stream of events. When that stream or a request fails, all locks of the connection are lost: the
+//! transactions go on, and the log certifies them. The next request for a lock opens a new connection.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
+use quire_proto::v1;
+use quire_proto::v1::lock_event::Event;
+use quire_proto::v1::lock_operation::{Held, Operation, Surrender};
+use quire_types::{LockMode, LockName, Lsn, TableId};
+use tokio::sync::oneshot;
+use tonic::{Status, Streaming};
+
+use crate::client::Inner;
+use crate::error::ClientError;
+use crate::leader::FailedKind;
+use crate::node::Node;
+use crate::snapshot;
+
+/// A node whose transactions hold locks shows so often that it is alive. The leader waits seven times as long.
+const HEARTBEAT: Duration = Duration::from_millis(500);
+/// A log that is below level 7 is asked again after this time; a new group reaches the level within moments.
+const LEVEL_RETRY: Duration = Duration::from_millis(50);
+/// A storage node of an earlier version is asked again after this time.
+const VERSION_RETRY: Duration = Duration::from_secs(5);
+
+/// What a client knows of the locks of its transactions.
+#[derive(Debug, Default)]
+pub(crate) struct LockConnections {
+    pub(crate) current: Mutex<Option<Connection>>,
+    /// Held while a connection is opened. Until the time in it, storage is known to have no locks for transactions.
+    opening: tokio::sync::Mutex<Option<Instant>>,
+    /// Whether the last answer to a request for a connection showed the log at level 7 or above.
+    is_supported: AtomicBool,
+    /// The last number given to a transaction or a request.
+    pub(crate) numbers: AtomicU64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) id: u64,
+    sequence: u64,
+    operations: Vec<Operation>,
+    /// Tables to surrender. That happens when the next request is made, after the answer which may have cached them was read.
+    revoked: Vec<TableId>,
+    /// The tables on which this node grants the weak modes, and the LSN of the snapshot that came with each.
+    pub(crate) cached: HashMap<TableId, Lsn>,
+    pub(crate) owners: BTreeMap<u64, Owner>,
+    /// Who waits for the answer to a request, and for the event that ends its wait.
+    pub(crate) answers: HashMap<u64, oneshot::Sender<v1::LockAnswer>>,
+    pub(crate) events: HashMap<u64, oneshot::Sender<v1::LockAnswer>>,
+    /// Dropped with this, which ends the task that reads the events.
+    _is_open: oneshot::Sender<()>,
+}
+
+/// The locks of one transaction.
+#[derive(Debug)]
+pub(crate) struct Owner {
+    pub(crate) wire: v1::LockOwner,
+    pub(crate) held: BTreeMap<(LockName, LockMode), Grant>,
+    /// The keys of `held` in the order of their marks. Some may have been released already.
+    pub(crate) order: Vec<(u64, LockName, LockMode)>,
+    /// The leader knows the transaction, and has to be told of its end.
+    pub(crate) is_remote: bool,
+    /// The leader may learn of the transaction only after its commit.
+    pub(crate) was_surrendered: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grant {
+    pub(crate) mark: u64,
+    /// This node has granted it.
+    pub(crate) is_local: bool,
+}
+
+impl Owner {
+    pub(crate) fn new(wire: v1::LockOwner) -> Owner {
+        Owner { wire, held: BTreeMap::new(), order: vec![], is_remote: false, was_surrendered: false }
+    }
+
+    fn modes(name: LockName) -> std::ops::RangeInclusive<(LockName, LockMode)> {
+        (name, LockMode::AccessShare)..=(name, LockMode::Cached)
+    }
+
+    /// Whether it holds the lock in this mode or a stronger one.
+    pub(crate) fn holds(&self, name: LockName, mode: LockMode) -> bool {
+        self.held.range(Owner::modes(name)).any(|((_, held), _)| held.covers(mode))
+    }
+
+    pub(crate) fn add(&mut self, name: LockName, mode: LockMode, grant: Grant) {
+        self.held.entry((name, mode)).or_insert_with(|| {
+            self.order.push((grant.mark, name, mode));
+            grant
+        });
+    }
+}
+
+impl Connection {
+    /// Lets an operation go with the next request.
+    pub(crate) fn push(&mut self, operation: Operation) {
+        self.operations.push(operation);
+    }
+
+    fn surrender(&mut self, table: TableId) -> Operation {
+        self.cached.remove(&table);
+        let mut held = vec![];
+        for owner in self.owners.values_mut() {
+            for (lock, grant) in owner.held.range_mut(Owner::modes(LockName::Table(table))).filter(|(_, grant)| grant.is_local) {
+                (grant.is_local, owner.is_remote, owner.was_surrendered) = (false, true, true);
+                held.push(Held { owner: Some(owner.wire), mark: grant.mark, locks: vec![(*lock).into()] });
+            }
+        }
+        Operation::Surrender(Surrender { table: table.0, held })
+    }
+}
+
+impl LockConnections {
+    pub(crate) fn is_supported(&self) -> bool {
+        self.is_supported.load(Ordering::Relaxed)
+    }
+
+    /// What goes with the request for a snapshot that is made now.
+    pub(crate) fn next_message(&self) -> Option<v1::LockOperations> {
+        let mut current = self.current.lock();
+        let connection = current.as_mut()?;
+        // Surrenders come last: they tell what the node holds now, after all releases so far. A request in the same message caches no
+        // table that is revoked.
+        let surrenders: Vec<Operation> =
+            std::mem::take(&mut connection.revoked).into_iter().map(|table| connection.surrender(table)).collect();
+        let operations: Vec<_> =
+            connection.operations.drain(..).chain(surrenders).map(|operation| v1::LockOperation { operation: Some(operation) }).collect();
+        connection.sequence += u64::from(!operations.is_empty());
+        Some(v1::LockOperations { connection: connection.id, sequence: connection.sequence, operations })
+    }
+
+    /// Takes the answers to a message, which came with the snapshot at this LSN. Without them the connection is lost.
+    pub(crate) fn answered(&self, id: u64, answers: Option<(v1::LockAnswers, Lsn)>) {
+        let Some((answers, lsn)) = answers else { return self.lose(id, "the leader does not answer for it") };
+        let mut current = self.current.lock();
+        let Some(connection) = current.as_mut().filter(|connection| connection.id == id) else { return };
+        for answer in answers.answers {
+            for table in &answer.cached {
+                connection.cached.entry(TableId(*table)).or_insert(lsn);
+            }
+            if let Some(caller) = connection.answers.remove(&answer.request) {
+                // a caller that gave up has dropped its end
+                let _gone = caller.send(answer);
+            }
+        }
+    }
+
+    fn lose(&self, id: u64, reason: &str) {
+        let Some(lost) = self.current.lock().take_if(|connection| connection.id == id) else { return };
+        let transactions = lost.owners.values().filter(|owner| owner.is_remote).count();
+        if transactions > 0 {
+            tracing::info!(transactions, reason, "the connection for locks has ended; open transactions go on without theirs");
+            metrics::counter!("quire_client_lost_locks_total").increment(transactions as u64);
+        }
+    }
+}
+
+/// Opens a connection if there is none. False while storage has no locks for transactions.
+pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
+    let locks = &inner.locks;
+    if locks.current.lock().is_some() {
+        return Ok(true);
+    }
+    let deadline = inner.deadlines.snapshot;
+    let late = |_| ClientError::Unavailable { reason: format!("no connection for locks within {} s", deadline.as_secs()) };
+    let mut not_before = clock::timeout(deadline, locks.opening.lock()).await.map_err(late)?;
+    if locks.current.lock().is_some() || not_before.is_some_and(|time| clock::now() < time) {
+        return Ok(locks.current.lock().is_some());
+    }
+    let retry = match inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
+        Ok((0, _)) => LEVEL_RETRY,
+        Ok((id, events)) => {
+            let (is_open, closed) = oneshot::channel();
+            let (operations, revoked, cached, owners, answers, events_awaited) = Default::default();
+            let connection =
+                Connection { id, sequence: 0, operations, revoked, cached, owners, answers, events: events_awaited, _is_open: is_open };
+            *locks.current.lock() = Some(connection);
+            locks.is_supported.store(true, Ordering::Relaxed);
+            quire_kit::threads::serve("lock events", listen(Arc::downgrade(inner), id, events, closed));
+            return Ok(true);
+        }
+        // Where nodes have certificates, a call that is not known is not allowed.
+        Err(failed) if failed.kind == FailedKind::Refused => VERSION_RETRY,
+        Err(failed) => return Err(ClientError::Unavailable { reason: failed.reason }),
+    };
+    locks.is_supported.store(false, Ordering::Relaxed);
+    *not_before = Some(clock::now() + retry);
+    Ok(false)
+}
+
+async fn open(node: &Node) -> Result<(u64, Streaming<v1::LockEvent>), Status> {
+    let mut events = node.locks()?.connect(v1::ConnectRequest {}).await?.into_inner();
+    match events.message().await?.and_then(|first| first.event) {
+        Some(Event::Connected(id)) => Ok((id, events)),
+        _ => Err(Status::unavailable("the connection for locks has ended at once")),
+    }
+}
+
+/// Reads the events of a connection, and keeps it alive.
+async fn listen(inner: Weak<Inner>, id: u64, mut events: Streaming<v1::LockEvent>, mut closed: oneshot::Receiver<()>) {
+    loop {
+        let next = tokio::select! {
+            biased;
+            _ = &mut closed => return,
+            next = clock::timeout(HEARTBEAT, events.message()) => next,
+        };
+        let Some(inner) = inner.upgrade() else { return };
+        let event = match next {
+            Ok(Ok(Some(event))) => event.event,
+            Ok(Ok(None)) => return inner.locks.lose(id, "the storage node has ended it"),
+            Ok(Err(status)) => return inner.locks.lose(id, status.message()),
+            Err(_) => None,
+        };
+        let mut current = inner.locks.current.lock();
+        let Some(connection) = current.as_mut().filter(|connection| connection.id == id) else { return };
+        let is_due = match event {
+            Some(Event::Answer(answer)) => {
+                let caller = connection.events.remove(&answer.request);
+                // A caller that has got its lock asks for a snapshot, which shows that the node is alive.
+                let is_granted = answer.status() == v1::lock_answer::Status::Done;
+                !(caller.is_some_and(|caller| caller.send(answer).is_ok()) && is_granted)
+            }
+            Some(Event::Revoke(table)) => {
+                connection.revoked.push(TableId(table));
+                true
+            }
+            Some(Event::Connected(_)) | None => connection.owners.values().any(|owner| owner.is_remote),
+        };
+        drop(current);
+        if is_due {
+            snapshot::ask_soon(&inner);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The locks of a statement that deletes or replaces rows: on the rows, and on the values of unique keys that go with them.
+
+use arrow::array::BooleanArray;
+use arrow::compute::filter_record_batch;
+use arrow::record_batch::RecordBatch;
+use quire_client::{IfLocked, WantedLock};
+use quire_scan::OWN_SEGMENT_ROWS;
+use quire_types::LockMode;
+
+use crate::SqlError;
+use crate::dml::table_change::ChangedRows;
+use crate::dml::table_writer::WriteTarget;
+use crate::planner::statement_context::StatementContext;
+use crate::table::unique_key::arrow_error;
+use crate::transaction::row_locks::{FoundRows, concurrent, key_names, row_key};
+use crate::transaction::state::Transaction;
+
+/// A transaction that holds more locks does not lock the keys that go. An insert of such a key then fails at once instead of waiting.
+const LEAVING_LOCKS_MAX: usize = 8192;
+
+impl StatementContext {
+    /// Locks rows that were found in the current scope, and have these ids and values, to change them in a mode.
+    pub(super) async fn lock_found(
+        &self,
+        target: &WriteTarget,
+        (ids, rows): (&[u64], &RecordBatch),
+        mode: LockMode,
+        transaction: &Transaction,
+    ) -> Result<(), SqlError> {
+        let (scope, table) = (self.cell.get(), &target.table);
+        if !scope.is_shared(table.id) {
+            return Ok(());
+        }
+        transaction.check_visible(table.id, ids)?;
+        let key = row_key(table).and_then(|ordinal| target.keys.iter().find(|key| key.ordinal == ordinal));
+        let keys = key.map(|key| Ok::<_, SqlError>((key, key.project(rows)?))).transpose()?;
+        scope.lock_rows(&FoundRows { table, ids, keys }, mode, IfLocked::Wait, &self.engine.source).await
+    }
+
+    /// Locks the values of unique keys that the rows lose. Whoever inserts or references one of them then waits.
+    pub(super) async fn lock_leaving_keys(&self, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
+        let (table, mut wanted) = (&target.table, vec![]);
+        let own_key = row_key(table);
+        for key in target.keys.iter() {
+            let is_locked_or_kept = match &rows.after {
+                Some(after) => key.positions.iter().all(|position| same(rows.before.column(*position), after.column(*position))),
+                None => Some(key.ordinal) == own_key,
+            };
+            if is_locked_or_kept || !self.cell.get().locks_keys(table.id, rows.ids.len(), LEAVING_LOCKS_MAX) {
+                continue;
+            }
+            let before = key.project(&rows.before)?;
+            let after = rows.after.as_ref().map(|after| key.hashes(&key.of_new(after)?)).transpose()?;
+            let goes = |(row, hash): (usize, u64)| {
+                let is_complete = before.columns().iter().all(|column| column.is_valid(row));
+                Some(is_complete && rows.ids[row] < OWN_SEGMENT_ROWS && after.as_ref().is_none_or(|after| after[row] != hash))
+            };
+            let goes: BooleanArray = key.hashes(&before)?.into_iter().enumerate().map(goes).collect();
+            let names = key_names(table.id, key, &filter_record_batch(&before, &goes).map_err(arrow_error)?)?;
+            wanted.extend(names.into_iter().map(|name| WantedLock::new(name, LockMode::Delete)));
+        }
+        if !wanted.is_empty() {
+            self.cell.get().lock_keys(table.id, wanted, LEAVING_LOCKS_MAX).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether two columns have the same values.
+pub(super) fn same(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef) -> bool {
+    std::sync::Arc::ptr_eq(one, other) || one == other
+}
+
+impl Transaction {
+    /// 40001 if a transaction with one snapshot has met one of these rows on a newer view only: by a key, or by a foreign key's action.
+    pub(super) fn check_visible(&self, table: quire_types::TableId, ids: &[u64]) -> Result<(), SqlError> {
+        let Some(rows) = self.view().tables.get(&table).filter(|_| self.is_repeatable()) else { return Ok(()) };
+        if ids.iter().any(|id| (rows.next_row_id.0..OWN_SEGMENT_ROWS).contains(id)) { Err(concurrent("update")) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,87 @@
+//! Checks a transaction's keys again, after the log has refused its commit for a key.
+//!
+//! The log knows keys by their hashes, for a limited time, and not at all those of a large load. So such a refusal seldom means that a
+//! constraint is violated. The transaction looks at the newest rows, and commits again as of those.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement};
+use futures::StreamExt;
+use quire_client::{IfLocked, WantedLock};
+use quire_scan::OWN_SEGMENT_ROWS;
+use quire_types::{LockMode, LockName, Lsn, ROW_ID_FIELD, RowId, TableDef};
+
+use crate::SqlError;
+use crate::base::errors::{client_error, datafusion_error};
+use crate::dml::update_delete::table_rows;
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::ast::number;
+use crate::syntax::expressions::both;
+use crate::syntax::queries;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    /// 23505, 23503 or 23P01 if what others have committed meanwhile violates a constraint together with the transaction's rows.
+    pub(crate) async fn recheck_keys(&mut self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        metrics::counter!("quire_sql_key_rechecks_total").increment(1);
+        let locks = transaction.locks().clone();
+        // From here on the transaction waits for nobody who could be waiting to commit.
+        locks.lock_no_more_keys();
+        if transaction.writes().any(|(_, write)| write.claims_whole_table()) {
+            // Any other commit to these tables would come first again.
+            let gates: Vec<_> =
+                transaction.writes().map(|(table, _)| WantedLock::new(LockName::Commits(table.id), LockMode::Exclusive)).collect();
+            locks.take(&gates, IfLocked::Wait, Lsn(0)).await?;
+        }
+        let view = self.engine.client.snapshot().await.map_err(client_error)?;
+        locks.note_view(view.clone());
+        // The checks claim keys once more, of which the commit needs none.
+        let mut trial = transaction.clone();
+        for (table, write) in transaction.writes().filter(|(_, write)| write.claims_keys() && !write.truncate) {
+            let keys = self.unique_keys(table)?;
+            for key in &keys {
+                let own = write.batches.iter().map(|rows| key.columns(rows)).collect::<Result<Vec<_>, _>>()?;
+                self.check_distinct(table, &key.name, &own, &mut trial).await?;
+            }
+            if !write.segments.is_empty() && !keys.is_empty() {
+                self.check_newer_rows(table, write.unseen_from, &mut trial).await?;
+            }
+        }
+        for (constraint, checked) in transaction.checked.iter() {
+            self.check_waiting(constraint, checked.clone(), &mut trial).await?;
+        }
+        transaction.rechecked(&view);
+        Ok(())
+    }
+
+    /// 23505 if a row that others have committed, from this id on, has a unique key in common with one of the transaction's rows. The
+    /// transaction has to be a copy: it claims the keys of those rows.
+    pub(crate) async fn check_newer_rows(
+        &mut self,
+        table: &Arc<TableDef>,
+        from: RowId,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        self.cell.set(transaction.scope().at_newest([table.id])?);
+        self.cell.permits.add_owned(table.id);
+        let target = self.target_of(table.clone(), None);
+        let compared = |op, id: u64| Expr::BinaryOp { left: Box::new(target.column(ROW_ID_FIELD)), op, right: Box::new(number(id as i64)) };
+        let is_newer = both(compared(BinaryOperator::GtEq, from.0), compared(BinaryOperator::Lt, OWN_SEGMENT_ROWS));
+        let select = queries::select(target.items(vec![], vec![]), vec![target.relation()], Some(is_newer));
+        let planned = query::plan(&self.context, Statement::Query(select)).await?;
+        let (_, mut found) = query::start(&self.context, &planned).await?;
+        let (keys, schema, mut newer) = (self.unique_keys(table)?, table.arrow_schema_nullable(), vec![]);
+        newer.resize_with(keys.len(), Vec::new);
+        while let Some(batch) = found.next().await {
+            let rows = table_rows(&schema, batch.map_err(datafusion_error)?.columns()[1..].to_vec())?;
+            for (key, values) in keys.iter().zip(&mut newer) {
+                self.engine.held_rows.push(values, key.columns(&rows)?)?;
+            }
+        }
+        for (key, values) in keys.iter().zip(&newer) {
+            self.check_distinct(table, &key.name, values, transaction).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,77 @@
+//! The table locks of a statement. It takes them before it runs, on the relations that it needs rights on. A statement that turns out to
+//! have changed the definition of another table locks that table afterwards.
+
+use std::sync::Arc;
+
+use quire_client::{IfLocked, View};
+use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableId};
+
+use crate::SqlError;
+use crate::names::required_rights::Want;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::scope::Scope;
+use crate::transaction::state::Transaction;
+use crate::transaction::table_locks::Stage;
+
+impl StatementContext {
+    /// Locks the relations that a statement reads or whose rows it changes.
+    pub(crate) async fn lock_used_tables(&self, wants: &[Want]) -> Result<(), SqlError> {
+        let scope = self.cell.get();
+        let mut tables = vec![];
+        // The stronger mode comes first, and makes the weaker one needless.
+        for (rights, mode) in
+            [(Rights::INSERT | Rights::UPDATE | Rights::DELETE, LockMode::RowExclusive), (Rights::SELECT, LockMode::AccessShare)]
+        {
+            for want in wants {
+                if let Want::Right { on: RightsTarget::Relation(id), any_of, .. } = want
+                    && !(*any_of & rights).is_empty()
+                {
+                    // An INSERT locks a partition when a row goes there.
+                    add_relation(&scope.catalog, (*id, mode), *any_of != Rights::INSERT, &mut tables);
+                }
+            }
+        }
+        scope.lock_tables(&tables, IfLocked::Wait, Stage::Beginning).await
+    }
+
+    /// Locks the tables that the statement has redefined, emptied or checked as a whole, as far as it does not hold them yet. If another
+    /// transaction has changed such a table since the statement's view, the statement is restarted.
+    pub(crate) async fn lock_redefined_tables(&self, began_on: Arc<View>, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let scope = Scope { view: began_on, ..transaction.scope() };
+        for (table, mode, reads_rows) in transaction.take_redefined(scope.view.lsn) {
+            scope.lock_table(table, mode).await?;
+            let Some(newest) = scope.locks.newest(scope.view.lsn).filter(|_| scope.may_restart && scope.is_shared(table)) else { continue };
+            let version = |view: &View| view.catalog.tables.get(&table).map(|table| table.version);
+            let rows = |view: &View| view.tables.get(&table).map(Arc::as_ptr);
+            if version(&newest) != version(&scope.view) || reads_rows && rows(&newest) != rows(&scope.view) {
+                return Err(scope.altered(table));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Adds a relation, what it reads if it is a view, and the tables below it.
+pub(crate) fn add_relation(
+    catalog: &Catalog,
+    (id, mode): (TableId, LockMode),
+    with_descendants: bool,
+    tables: &mut Vec<(TableId, LockMode)>,
+) {
+    if tables.iter().any(|(known, held)| *known == id && held.covers(mode)) && !with_descendants {
+        return;
+    }
+    match (catalog.tables.get(&id), catalog.views.get(&id)) {
+        (Some(table), _) if with_descendants && !table.stands_alone() => {
+            tables.extend(catalog.descendants(table).iter().map(|below| (below.id, mode)))
+        }
+        (Some(_), _) => tables.push((id, mode)),
+        // Views do not read each other in a cycle, but many may read the same one.
+        (None, Some(view)) if !tables.contains(&(id, mode)) => {
+            tables.push((id, mode));
+            let below = if mode.is_weak() { LockMode::AccessShare } else { mode };
+            view.reads.iter().for_each(|read| add_relation(catalog, (read.id, below), true, tables));
+        }
+        (None, _) => {}
+    }
+}

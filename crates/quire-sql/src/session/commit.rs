@@ -1,0 +1,74 @@
+//! A session's commit: deferred checks, the way to the log, and further attempts after keys have been checked again.
+
+use quire_client::StorageClient;
+use quire_types::Outcome;
+
+use crate::SqlError;
+use crate::base::errors::{client_error, outcome_error};
+use crate::dml::new_segments::Before;
+use crate::session::connection::Session;
+use crate::transaction::state::Transaction;
+
+/// A large load holds up the commits of others while it checks its keys again, so only commits that were under way can come first.
+const RECHECKS_MAX: usize = 8;
+
+impl Session {
+    pub(crate) async fn commit(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
+        if transaction.deferred.is_waiting() {
+            let checked = Box::pin(self.statement.check_deferred(None, &mut transaction)).await;
+            checked.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))?;
+        }
+        let said = std::mem::take(&mut transaction.said);
+        let listens = if said.is_empty() { None } else { Some(Box::pin(self.begin_listening(said)).await?) };
+        let committed = match transaction.has_changes() {
+            true => Box::pin(self.commit_changes(transaction)).await,
+            false => {
+                self.temp = transaction.temp();
+                Ok(())
+            }
+        };
+        self.end_listening(listens, committed.is_ok());
+        committed
+    }
+
+    async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
+        self.write_out(Before::Commit, &mut transaction).await?;
+        let temp = transaction.temp();
+        if self.advisory_locks.are_held() {
+            // What they guarded while the statement ran, they must still guard.
+            Box::pin(self.confirm_advisory_locks()).await?;
+        }
+        transaction.settle_sequences(&self.statement.cell.own_sequences().lock());
+        let told = transaction.tell();
+        let mut rechecks = 0;
+        loop {
+            let committing = self.cancel.committing();
+            let outcome = send(&self.statement.engine.client, &transaction).await?;
+            if let Outcome::Committed(lsn) = outcome {
+                self.temp = temp;
+                if !told.is_empty() {
+                    Box::pin(self.hear_own(&told, lsn)).await;
+                }
+                return Ok(());
+            }
+            drop(committing);
+            let conflict = outcome_error(&outcome, |id| transaction.catalog().tables.get(&id).cloned());
+            let is_of_keys = matches!(outcome, Outcome::KeyConflict { .. } | Outcome::SnapshotTooOld);
+            if !is_of_keys || rechecks == RECHECKS_MAX || !transaction.can_recheck() {
+                return Err(conflict);
+            }
+            rechecks += 1;
+            match Box::pin(self.statement.recheck_keys(&mut transaction)).await {
+                Ok(()) => {}
+                // The transaction would have acted otherwise had it seen the other's key.
+                Err(error) if error.code.starts_with("23") && transaction.depends_on_absent_keys() => return Err(conflict),
+                Err(error) => return Err(self.statement.with_readable_values(error, transaction.catalog())),
+            }
+        }
+    }
+}
+
+/// What the log says to a transaction.
+pub(super) async fn send(client: &StorageClient, transaction: &Transaction) -> Result<Outcome, SqlError> {
+    client.commit_holding(transaction.to_commit()?, transaction.locks().owner()).await.map_err(client_error)
+}

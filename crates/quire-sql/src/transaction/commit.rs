@@ -1,0 +1,86 @@
+//! What a transaction asks the log to commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quire_client::View;
+use quire_types::{CatalogChange, Commit, EarlierVersions, Isolation, TableDef, TableId, TableRead, TxnId, WriteCheckedAt};
+
+use crate::SqlError;
+use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::state::Transaction;
+
+impl Transaction {
+    /// What it does to permanent tables, in the order of their ids.
+    pub(crate) fn writes(&self) -> impl Iterator<Item = (&Arc<TableDef>, &PendingWrite)> {
+        let permanent = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
+        permanent.filter_map(|(id, write)| Some((self.catalog().tables.get(id)?, write)))
+    }
+
+    /// The commit to send. Below level 7 of the log all its checks count as made at the oldest of their views.
+    pub(crate) fn to_commit(&self) -> Result<Commit, SqlError> {
+        let has_locks = self.locks().owner().is_some();
+        let writes = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
+        let writes = writes.map(|(id, write)| write.to_write(*id, has_locks)).collect::<Result<Vec<_>, _>>()?;
+        let state = self.locks().state();
+        let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
+        self.clause_locks.iter().for_each(|lock| lock.add_to(&mut reads));
+        state.iter().for_each(|state| state.rows.add_clauses(&mut reads, |id| self.writes.get(&id).map(|write| write.deleted.clone())));
+        self.certified_reads().iter().for_each(|certified| certified.add_to(&mut reads));
+        let found_at = state.as_ref().and_then(|state| state.rows.oldest());
+        let checked_at = writes.iter().flat_map(|write| write.checked_at.lsns()).chain(found_at);
+        let mut commit = Commit {
+            txn_id: self.id,
+            snapshot: checked_at.fold(self.write_snapshot.unwrap_or(self.view().lsn), Ord::min),
+            isolation: self.isolation,
+            catalog: self.changes.to_vec(),
+            writes,
+            reads: reads.into_values().filter(|read| !read.is_empty()).collect(),
+            needs: self.needs.clone(),
+            notifications: self.notifications.iter().cloned().collect(),
+            lacks_locks: false,
+        };
+        for write in &mut commit.writes {
+            if !has_locks || write.checked_at.lsns().all(|lsn| lsn == commit.snapshot) {
+                write.checked_at = WriteCheckedAt::default();
+            }
+        }
+        match state.filter(|_| has_locks) {
+            Some(state) => state.rows.add_lsns(&mut commit),
+            None => commit.catalog.iter_mut().for_each(|change| {
+                if let CatalogChange::ReplaceTable(table) = change {
+                    table.earlier = EarlierVersions::default();
+                }
+            }),
+        }
+        Ok(commit)
+    }
+
+    /// A foreign key or an exclusion constraint of a table has looked at these keys.
+    pub(crate) fn note_checked(&mut self, table: TableId, constraint: &str, keys: Waiting) {
+        if !self.is_temp(table) {
+            self.checked.entry((table, constraint.to_string())).or_default().add(keys);
+        }
+    }
+
+    /// Whether its keys can be checked again: the log takes later checks, and its constraints are still those that it has checked.
+    pub(crate) fn can_recheck(&self) -> bool {
+        self.locks().owner().is_some() && !self.changes.iter().any(|change| matches!(change, CatalogChange::ReplaceTable(_)))
+    }
+
+    /// Whether it has done something because a key was not there, other than insert the key.
+    pub(crate) fn depends_on_absent_keys(&self) -> bool {
+        self.has_upserted || self.isolation == Isolation::Serializable
+    }
+
+    /// All its keys have been checked on this view. It commits under a new id, because the log remembers the refusal.
+    pub(crate) fn rechecked(&mut self, view: &View) {
+        self.id = TxnId(quire_kit::random::u128());
+        for (id, write) in &mut self.writes {
+            write.keys.rechecked(view.lsn);
+            write.key_reads.rechecked(view.lsn);
+            write.unseen_from = view.tables.get(id).map_or(write.unseen_from, |rows| rows.next_row_id);
+        }
+    }
+}

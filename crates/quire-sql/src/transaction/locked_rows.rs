@@ -1,0 +1,110 @@
+//! Which rows a transaction has locked, and when: what its commit tells the log, which certifies the locks.
+
+use std::collections::BTreeMap;
+
+use quire_types::{Commit, LockMode, Lsn, RowId, RowSet, RowsCheckedAt, TableDef, TableId, TableRead};
+
+/// Rows that a commit names with an LSN each, at 10 bytes a row. Further rows share the LSN of the first of them.
+const LISTED_MAX: usize = 1 << 18;
+
+/// Everything here has the mark of the savepoint after which it happened.
+#[derive(Default)]
+pub(super) struct LockedRows {
+    listed: Vec<(u64, TableId, RowId, Lsn)>,
+    /// By table, for the rows that are not listed: the mark, the statement that locked the first of them, and the LSN at its end.
+    others: BTreeMap<TableId, (u64, u64, Lsn)>,
+    /// The rows of locking clauses by table, mark and whether the lock is shared, with the version of the table.
+    clauses: BTreeMap<(TableId, u64, bool), (u64, RowSet)>,
+    /// Counts the statements.
+    statement: u64,
+    /// The oldest view on which a row was found.
+    oldest: Option<Lsn>,
+}
+
+/// Rows that were locked together.
+pub(super) struct Locked<'a> {
+    /// The committed definition.
+    pub(super) table: &'a TableDef,
+    pub(super) rows: &'a [RowId],
+    pub(super) mode: LockMode,
+    pub(super) is_set: bool,
+    pub(super) mark: u64,
+    pub(super) found_at: Lsn,
+    pub(super) locked_at: Lsn,
+}
+
+impl LockedRows {
+    pub(super) fn begin_statement(&mut self) {
+        self.statement += 1;
+    }
+
+    pub(super) fn has_clauses(&self) -> bool {
+        !self.clauses.is_empty()
+    }
+
+    pub(super) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) {
+        let id = table.id;
+        self.oldest = Some(self.oldest.map_or(found_at, |oldest| oldest.min(found_at)));
+        if is_set || self.listed.len() + rows.len() > LISTED_MAX {
+            // A statement might as well have reached all its rows at its end.
+            let (_, statement, lsn) = self.others.entry(id).or_insert((mark, self.statement, locked_at));
+            if *statement == self.statement {
+                *lsn = locked_at;
+            }
+        } else {
+            // Of two locks on a row the earlier one counts.
+            let clauses = self.clauses.range((id, 0, false)..=(id, u64::MAX, true));
+            let new = rows.iter().filter(|row| !clauses.clone().any(|(_, (_, locked))| locked.contains(**row)));
+            self.listed.extend(new.map(|row| (mark, id, *row, locked_at)));
+        }
+        if !matches!(mode, LockMode::Update | LockMode::Delete) {
+            let is_shared = matches!(mode, LockMode::ForKeyShare | LockMode::ForShare);
+            self.clauses.entry((id, mark, is_shared)).or_insert_with(|| (table.version, RowSet::default())).1.extend(rows.iter().copied());
+        }
+    }
+
+    pub(super) fn forget_since(&mut self, mark: u64) {
+        self.listed.truncate(self.listed.partition_point(|(taken_at, ..)| *taken_at < mark));
+        self.others.retain(|_, (taken_at, ..)| *taken_at < mark);
+        self.clauses.retain(|(_, taken_at, _), _| *taken_at < mark);
+    }
+
+    /// Adds the rows of locking clauses to what a commit asserts. A row that the transaction has deleted needs no lock in the log.
+    pub(super) fn add_clauses(&self, reads: &mut BTreeMap<TableId, TableRead>, deleted: impl Fn(TableId) -> Option<RowSet>) {
+        let mut all: BTreeMap<(TableId, bool), (u64, RowSet)> = BTreeMap::new();
+        for ((table, _, is_shared), (version, rows)) in &self.clauses {
+            all.entry((*table, *is_shared)).or_insert_with(|| (*version, RowSet::default())).1.add(rows);
+        }
+        for ((table, is_shared), (version, mut rows)) in all {
+            deleted(table).iter().for_each(|deleted| rows.remove(deleted));
+            let read = reads.entry(table).or_insert_with(|| TableRead { table, version, ..TableRead::default() });
+            *(if is_shared { &mut read.shared } else { &mut read.locked }) = rows.iter().collect();
+        }
+    }
+
+    /// The oldest view on which the transaction has found a row that it locks or changes.
+    pub(super) fn oldest(&self) -> Option<Lsn> {
+        self.oldest
+    }
+
+    /// Says in a commit when its rows were locked.
+    pub(super) fn add_lsns(&self, commit: &mut Commit) {
+        let mut listed: Vec<(TableId, RowId, Lsn)> = self.listed.iter().map(|(_, table, row, lsn)| (*table, *row, *lsn)).collect();
+        listed.sort_unstable();
+        listed.dedup_by_key(|(table, row, _)| (*table, *row));
+        let snapshot = commit.snapshot;
+        let of = |table: TableId, has: &dyn Fn(RowId) -> bool| {
+            let others = self.others.get(&table).map(|(.., lsn)| *lsn);
+            let from = listed.partition_point(|(of, ..)| *of < table);
+            let of_table = listed[from..].iter().take_while(|(of, ..)| *of == table);
+            let differing = of_table.filter(|(_, row, lsn)| *lsn != others.unwrap_or(snapshot) && has(*row));
+            RowsCheckedAt { listed: differing.map(|(_, row, lsn)| (*row, *lsn)).collect(), others }
+        };
+        for write in commit.writes.iter_mut().filter(|write| write.deletes_rows()) {
+            write.checked_at.deletes = of(write.table, &|row| write.deletes.binary_search(&row).is_ok() || write.deleted_set.contains(row));
+        }
+        for read in commit.reads.iter_mut().filter(|read| !read.locked.is_empty() || !read.shared.is_empty()) {
+            read.checked_at = of(read.table, &|row| read.locked.binary_search(&row).is_ok() || read.shared.binary_search(&row).is_ok());
+        }
+    }
+}

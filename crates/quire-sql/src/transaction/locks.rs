@@ -1,0 +1,339 @@
+//! A transaction's locks: how it waits for them, and what it learns while it does.
+//!
+//! Locks order the work, and the log decides. A lock comes with a view that has the commits of all earlier holders. The transaction keeps
+//! the newest such view: it checks keys there, and sees there whether a row that it found has changed since. If one has, a statement at
+//! READ COMMITTED is *restarted*: it runs again on that view, and keeps its locks.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use quire_client::{IfLocked, ListedLock, LockError, LockSession, Patience, StorageClient, Taken, TransactionLocks, View, WantedLock};
+use quire_kit::clock::{self, Instant};
+use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
+
+use crate::SqlError;
+use crate::base::errors::client_error;
+use crate::base::settings::SharedSettings;
+use crate::transaction::locked_rows::LockedRows;
+use crate::transaction::open_sessions::{OpenSession, Wait, Waiting};
+
+/// For so long a statement that has ended waits to hear that its locks are released. They are, also when that takes longer.
+const RELEASE_MAX: Duration = Duration::from_secs(1);
+
+/// What the transactions of one session take their locks with.
+pub(crate) struct Locker {
+    client: StorageClient,
+    pub(crate) session: LockSession,
+    settings: SharedSettings,
+    listed: Arc<OpenSession>,
+    /// The leader is being told of a release.
+    is_releasing: AtomicBool,
+}
+
+impl Locker {
+    pub(crate) fn new(client: StorageClient, settings: SharedSettings, listed: Arc<OpenSession>) -> Arc<Locker> {
+        Arc::new(Locker { client, session: LockSession::new(listed.pid), settings, listed, is_releasing: AtomicBool::new(false) })
+    }
+
+    /// The locks of a new transaction.
+    pub(crate) fn begin(self: &Arc<Self>) -> Arc<OwnedLocks> {
+        let held = Held { locker: self.clone(), owner: self.client.transaction_locks(self.session), state: Mutex::default() };
+        Arc::new(OwnedLocks(Locks(Some(Arc::new(held)))))
+    }
+
+    pub(crate) fn is_releasing(&self) -> bool {
+        self.is_releasing.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the leader has released what the session has let go of: its client may count on that on another node at once.
+    pub(crate) async fn await_release(&self) {
+        self.is_releasing.store(false, Ordering::Relaxed);
+        // A leader that does not answer loses all locks.
+        let _late = clock::timeout(RELEASE_MAX, self.client.ask_leader()).await;
+    }
+}
+
+/// Ends a transaction's locks when the last copy of the transaction is dropped. Scopes and plans, which may live longer, have [`Locks`].
+pub(crate) struct OwnedLocks(pub(crate) Locks);
+
+impl Drop for OwnedLocks {
+    fn drop(&mut self) {
+        if let Some(held) = &self.0.0 {
+            held.note_release(held.owner.end());
+            *held.state.lock() = State::default();
+        }
+    }
+}
+
+/// A transaction's locks. The default is of a transaction that takes none.
+#[derive(Clone, Default)]
+pub(crate) struct Locks(Option<Arc<Held>>);
+
+struct Held {
+    locker: Arc<Locker>,
+    owner: TransactionLocks,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The newest view that a lock has brought, with the catalog of all databases.
+    newest: Option<Arc<View>>,
+    /// The error under way asks for a restart.
+    restarts: bool,
+    /// Locks that the statement took before it ran, and of whose rows it has not shown yet that it needs them.
+    pub(super) taken_ahead: Vec<(LockName, LockMode)>,
+    /// The mark of the locks of the statement under way, once it locks many rows, and the table on which it has found one changed.
+    pub(super) large: Option<(u64, Option<TableId>)>,
+    /// Keys are not locked one statement at a time: the leader locks them with the commit, or they are being checked again.
+    pub(super) leaves_keys: bool,
+    pub(super) rows: LockedRows,
+    /// The commit must not happen without the locks.
+    pub(super) are_needed: bool,
+}
+
+/// Shows a wait in `pg_stat_activity`, and counts it.
+struct ShownWait {
+    _waiting: Waiting,
+    kind: &'static str,
+    began: Instant,
+}
+
+impl Drop for ShownWait {
+    fn drop(&mut self) {
+        metrics::histogram!("quire_sql_lock_wait_seconds", "lock" => self.kind).record(clock::since(self.began).as_secs_f64());
+    }
+}
+
+/// What a request is for.
+enum Request<'a> {
+    Named(&'a [WantedLock]),
+    Rows(TableId, &'a RowSet, LockMode),
+}
+
+impl Held {
+    fn note_release(&self, is_being_told: bool) {
+        self.locker.is_releasing.fetch_or(is_being_told, Ordering::Relaxed);
+    }
+
+    fn show_wait(&self, name: LockName) -> Box<dyn Send> {
+        let (wait, kind) =
+            if matches!(name, LockName::Table(_) | LockName::Commits(_)) { (Wait::Table, "table") } else { (Wait::Row, "row") };
+        metrics::counter!("quire_sql_lock_waits_total", "lock" => kind).increment(1);
+        metrics::counter!("quire_sql_turns_waited_total").increment(u64::from(wait == Wait::Row));
+        Box::new(ShownWait { _waiting: self.locker.listed.clone().waits_for(wait), kind, began: clock::now() })
+    }
+
+    async fn ask(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<Taken, SqlError> {
+        let set = self.locker.settings.lock().in_force().clone();
+        let timeout = timeout.into_iter().chain(set.lock_timeout).min();
+        let patience = Patience { if_locked, timeout, deadlock_timeout: set.deadlock_timeout, on_wait: &|name| self.show_wait(name) };
+        let taken = match request {
+            Request::Named(wanted) => self.owner.take(wanted, patience).await,
+            Request::Rows(table, rows, mode) => self.owner.take_rows(table, rows, mode, patience).await,
+        };
+        taken.map_err(|error| self.refusal(error, if_locked))
+    }
+
+    /// Likewise, with the view that goes with the locks.
+    async fn ask_with_view(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<Taken, SqlError> {
+        let taken = self.ask(request, if_locked, timeout).await?;
+        let client = &self.locker.client;
+        // A cached table lock, too, is newer than a view from before the node had it.
+        match client.known_view().filter(|_| !taken.has_waited) {
+            Some(view) if taken.since > Lsn(0) || taken.has_asked => self.note_view(view),
+            Some(_) => {}
+            None => self.note_view(client.snapshot().await.map_err(client_error)?),
+        }
+        Ok(taken)
+    }
+
+    fn note_view(&self, view: Arc<View>) {
+        let newest = &mut self.state.lock().newest;
+        if newest.as_ref().is_none_or(|newest| newest.lsn <= view.lsn) {
+            *newest = Some(view);
+        }
+    }
+
+    fn relation(&self, name: LockName) -> String {
+        let (view, id) = (self.locker.client.known_view().unwrap_or_default(), name.table().unwrap_or_default());
+        let name = view.catalog.tables.get(&id).map(|table| &table.name).or(view.catalog.views.get(&id).map(|view| &view.name));
+        name.cloned().unwrap_or_else(|| id.to_string())
+    }
+
+    fn refusal(&self, error: LockError, if_locked: IfLocked) -> SqlError {
+        match error {
+            LockError::Busy(name) if if_locked == IfLocked::Fail => {
+                let row = if matches!(name, LockName::Table(_)) { "" } else { "row in " };
+                SqlError::new("55P03", format!("could not obtain lock on {row}relation \"{}\"", self.relation(name)))
+            }
+            LockError::Busy(_) => SqlError::new("55P03", "canceling statement due to lock timeout"),
+            LockError::Deadlock(cycle) => deadlock(&cycle),
+            LockError::Full => {
+                SqlError::new("53200", "out of shared memory").with_hint("A transaction locks at most 524,288 rows with SKIP LOCKED.")
+            }
+            LockError::Client(error) => client_error(error),
+        }
+    }
+}
+
+/// 40P01, with the waits of the cycle as PostgreSQL lists them.
+pub(crate) fn deadlock(cycle: &[ListedLock]) -> SqlError {
+    metrics::counter!("quire_sql_deadlocks_total").increment(1);
+    let line = |wait: &ListedLock| {
+        let on = match wait.name {
+            LockName::Advisory { key, .. } => format!("advisory lock {key}"),
+            LockName::Table(table) | LockName::Commits(table) => format!("relation {table}"),
+            LockName::Key(table, _) | LockName::RowSet(table, _) => format!("a row of relation {table}"),
+        };
+        let blocker = wait.blockers.first().copied().unwrap_or_default();
+        format!("Process {} waits for {} on {on}; blocked by process {blocker}.", wait.pid, wait.mode.name())
+    };
+    let error = SqlError::new("40P01", "deadlock detected");
+    if cycle.is_empty() { error } else { error.with_detail(cycle.iter().map(line).collect::<Vec<_>>().join("\n")) }
+}
+
+impl Locks {
+    /// What the commit hands to the leader; `None` where transactions take no locks.
+    pub(crate) fn owner(&self) -> Option<&TransactionLocks> {
+        self.0.as_ref().filter(|held| held.locker.client.has_locks()).map(|held| &held.owner)
+    }
+
+    pub(super) fn client(&self) -> Option<&StorageClient> {
+        self.0.as_ref().map(|held| &held.locker.client)
+    }
+
+    pub(super) fn state(&self) -> Option<MutexGuard<'_, State>> {
+        self.0.as_ref().map(|held| held.state.lock())
+    }
+
+    /// Whether the transaction holds a lock in this mode or a stronger one.
+    pub(crate) fn holds(&self, name: LockName, mode: LockMode) -> bool {
+        self.0.as_ref().is_some_and(|held| held.owner.holds(name, mode))
+    }
+
+    /// Takes locks in the order given: 55P03, 40P01. Afterwards [`Locks::newest`] has the commits of all earlier holders, unless `seen`
+    /// has them: the LSN of a view that the caller has.
+    pub(crate) async fn take(&self, wanted: &[WantedLock], if_locked: IfLocked, seen: Lsn) -> Result<Taken, SqlError> {
+        let skips = if let IfLocked::Skip { enough } = if_locked { Some(enough) } else { None };
+        let done = skips.unwrap_or(usize::MAX).min(wanted.len());
+        let Some(held) = self.0.as_ref().filter(|_| done > 0) else { return Ok(Taken { done, ..Taken::default() }) };
+        if skips.is_none()
+            && if_locked != IfLocked::Outwait
+            && let Some(since) = held.owner.take_at_once(wanted)
+        {
+            held.locker.client.known_view().filter(|_| since > seen).into_iter().for_each(|view| held.note_view(view));
+            return Ok(Taken { done, since, ..Taken::default() });
+        }
+        Box::pin(held.ask_with_view(Request::Named(wanted), if_locked, None)).await
+    }
+
+    /// Likewise for a caller that takes a snapshot afterwards in any case.
+    pub(crate) async fn take_before_snapshot(&self, wanted: &[WantedLock], if_locked: IfLocked) -> Result<Taken, SqlError> {
+        let Some(held) = &self.0 else { return Ok(Taken::default()) };
+        Box::pin(held.ask(Request::Named(wanted), if_locked, None)).await
+    }
+
+    /// Likewise with waits of at most so long, and no longer than `lock_timeout`: 55P03.
+    pub(crate) async fn take_within(&self, wanted: &[WantedLock], timeout: Duration) -> Result<Taken, SqlError> {
+        let Some(held) = &self.0 else { return Ok(Taken::default()) };
+        Box::pin(held.ask_with_view(Request::Named(wanted), IfLocked::Wait, Some(timeout))).await
+    }
+
+    /// Locks rows by a bitmap of their ids.
+    pub(super) async fn take_set(&self, table: TableId, rows: &RowSet, mode: LockMode, if_locked: IfLocked) -> Result<Taken, SqlError> {
+        let Some(held) = &self.0 else { return Ok(Taken::default()) };
+        Box::pin(held.ask_with_view(Request::Rows(table, rows, mode), if_locked, None)).await
+    }
+
+    /// Releases locks that have turned out to be needless.
+    pub(crate) fn release(&self, locks: Vec<(LockName, LockMode)>) {
+        if let Some(held) = self.0.as_ref().filter(|_| !locks.is_empty()) {
+            held.owner.release(locks);
+            held.note_release(true);
+        }
+    }
+
+    /// The newest view that a lock has brought, if it is newer than this LSN. Its catalog is that of all databases.
+    pub(crate) fn newest(&self, than: Lsn) -> Option<Arc<View>> {
+        self.state()?.newest.clone().filter(|newest| newest.lsn > than)
+    }
+
+    /// Takes note of a snapshot as if a lock had brought it.
+    pub(crate) fn note_view(&self, view: Arc<View>) {
+        self.0.iter().for_each(|held| held.note_view(view.clone()));
+    }
+
+    /// The error that asks for a restart of the statement. Where there can be none, it is what the client gets.
+    pub(crate) fn restart(&self, error: SqlError) -> SqlError {
+        self.state().into_iter().for_each(|mut state| state.restarts = true);
+        error
+    }
+
+    /// Whether an error of the statement under way asks for a restart.
+    pub(crate) fn is_restart(&self, error: &SqlError) -> bool {
+        error.code == "40001" && self.state().is_some_and(|state| state.restarts)
+    }
+
+    /// A statement begins, or begins again. `is_outermost`: it is no statement of a function, and this is its first attempt.
+    pub(crate) fn begin_attempt(&self, is_outermost: bool) {
+        if let Some(mut state) = self.state() {
+            state.restarts = false;
+            if is_outermost {
+                state.large = None;
+                state.rows.begin_statement();
+            }
+        }
+    }
+
+    /// The statement has succeeded: it releases what it took ahead for rows that it did not change.
+    pub(crate) fn end_statement(&self) {
+        self.release(self.state().map(|mut state| std::mem::take(&mut state.taken_ahead)).unwrap_or_default());
+    }
+
+    /// Begins a savepoint, and gives its mark.
+    pub(crate) fn new_mark(&self) -> u64 {
+        self.0.as_ref().map_or(0, |held| held.owner.new_mark())
+    }
+
+    pub(super) fn mark(&self) -> u64 {
+        self.0.as_ref().map_or(0, |held| held.owner.mark())
+    }
+
+    /// Releases the locks that were taken since a savepoint.
+    pub(crate) fn release_since(&self, mark: u64) {
+        if let Some(held) = &self.0 {
+            held.note_release(held.owner.release_since(mark));
+            let mut state = held.state.lock();
+            state.rows.forget_since(mark);
+            state.taken_ahead.clear();
+        }
+    }
+
+    /// The transaction must not commit without the locks that it holds now: the log cannot certify what they guard.
+    pub(crate) fn need_at_commit(&self) {
+        if let (Some(owner), Some(mut state)) = (self.owner(), self.state()) {
+            owner.need_at_commit();
+            state.are_needed = true;
+        }
+    }
+
+    /// The leader is to lock the transaction's keys when it gets the commit.
+    pub(crate) fn leave_keys_to_commit(&self) {
+        if let Some(owner) = self.owner() {
+            owner.lock_keys_at_commit();
+            self.lock_no_more_keys();
+        }
+    }
+
+    pub(crate) fn lock_no_more_keys(&self) {
+        self.state().into_iter().for_each(|mut state| state.leaves_keys = true);
+    }
+
+    /// Whether the commit has something to certify for the locks alone.
+    pub(crate) fn are_certified(&self) -> bool {
+        self.state().is_some_and(|state| state.are_needed || state.rows.has_clauses())
+    }
+}

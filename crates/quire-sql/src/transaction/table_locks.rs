@@ -1,0 +1,85 @@
+//! Locks on tables and views, and the newest rows of a table that is locked.
+
+use std::sync::Arc;
+
+use quire_client::{IfLocked, View, WantedLock};
+use quire_types::{LockMode, LockName, Outcome, TableId};
+
+use crate::SqlError;
+use crate::base::errors::outcome_error;
+use crate::transaction::scope::Scope;
+
+/// How far a statement has come when it locks a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It has done nothing yet, so it begins again whenever a lock brings a newer view.
+    Beginning,
+    /// It begins again only if the table's definition has changed.
+    UnderWay,
+}
+
+impl Scope {
+    /// Whether other transactions know the relation: it is neither temporary nor new.
+    pub(crate) fn is_shared(&self, relation: TableId) -> bool {
+        self.as_of.is_none() && (self.view.catalog.tables.contains_key(&relation) || self.view.catalog.views.contains_key(&relation))
+    }
+
+    /// Locks tables and views in the order given: 55P03, 40P01, or the error of a restart.
+    pub(crate) async fn lock_tables(&self, tables: &[(TableId, LockMode)], if_locked: IfLocked, stage: Stage) -> Result<(), SqlError> {
+        // A transaction that reads on its snapshot need not wait for a new leader.
+        let goes_without = |mode: LockMode| mode == LockMode::AccessShare && self.locks.owner().is_some_and(|owner| owner.has_lost_locks());
+        let tables = tables.iter().filter(|(id, mode)| self.is_shared(*id) && (self.may_restart || !goes_without(*mode)));
+        let wanted: Vec<WantedLock> = tables.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect();
+        let taken = self.locks.take(&wanted, if_locked, self.view.lsn).await?;
+        let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| taken.since > self.view.lsn || taken.has_waited) else {
+            return Ok(());
+        };
+        let is_strong = wanted.iter().any(|lock| !lock.mode.is_weak());
+        for lock in &wanted {
+            let id = lock.name.table().unwrap_or_default();
+            let wants_newest = stage == Stage::Beginning && self.may_restart && (is_strong || !self.is_repeatable);
+            let must_be_current = lock.mode != LockMode::AccessShare || !self.is_repeatable;
+            if wants_newest || must_be_current && !self.is_current(id, lock.mode == LockMode::RowExclusive, &newest) {
+                return Err(self.altered(id));
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks a table that the statement comes upon while it runs.
+    pub(crate) async fn lock_table(&self, table: TableId, mode: LockMode) -> Result<(), SqlError> {
+        self.lock_tables(&[(table, mode)], IfLocked::Wait, Stage::UnderWay).await
+    }
+
+    /// Whether a newer view still accepts what is written, or read, by the scope's definition of a relation.
+    fn is_current(&self, id: TableId, writes: bool, newer: &View) -> bool {
+        match (self.view.catalog.tables.get(&id), newer.catalog.tables.get(&id)) {
+            (Some(known), Some(now)) if writes => now.accepts_writes_of(known.version),
+            (Some(known), Some(now)) => now.accepts_reads_of(known.version),
+            (Some(_), None) => false,
+            (None, _) => self.view.catalog.views.get(&id) == newer.catalog.views.get(&id),
+        }
+    }
+
+    /// The error of a statement whose table another transaction has changed.
+    pub(crate) fn altered(&self, table: TableId) -> SqlError {
+        self.locks.restart(outcome_error(&Outcome::SchemaConflict { table }, |id| self.catalog.tables.get(&id).cloned()))
+    }
+
+    /// The scope's view, in which these tables have the newest rows that the transaction's locks have brought. Keys are checked on such a
+    /// view at every isolation level.
+    pub(crate) fn newest_view(&self, tables: impl IntoIterator<Item = TableId>) -> Result<Arc<View>, SqlError> {
+        let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| self.as_of.is_none()) else { return Ok(self.view.clone()) };
+        let mut view = View { lsn: newest.lsn, ..View::clone(&self.view) };
+        for id in tables.into_iter().filter(|id| self.view.catalog.tables.contains_key(id)) {
+            let rows = newest.tables.get(&id).filter(|_| self.is_current(id, false, &newest)).ok_or_else(|| self.altered(id))?;
+            view.tables.insert(id, rows.clone());
+        }
+        Ok(Arc::new(view))
+    }
+
+    /// The scope with such a view.
+    pub(crate) fn at_newest(self, tables: impl IntoIterator<Item = TableId>) -> Result<Scope, SqlError> {
+        Ok(Scope { view: self.newest_view(tables)?, ..self })
+    }
+}

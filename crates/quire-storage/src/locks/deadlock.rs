@@ -1,0 +1,80 @@
+//! The search for deadlocks. A cycle is complete when its last session begins to wait, so one search for each wait finds every cycle.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quire_types::LockName;
+
+use super::queue::{Blocker, Wait};
+use super::{Asked, Event, LockTable, OwnerId};
+
+/// Cycles that one search breaks by changing the order of queues. After so many the searching request is refused.
+const REORDERINGS_MAX: usize = 32;
+
+/// A waiting request and one of its blockers.
+#[derive(Clone, Copy)]
+struct Edge {
+    name: LockName,
+    place: usize,
+    wait: Wait,
+    blocker: Blocker,
+}
+
+impl LockTable {
+    /// Refuses a request that waits for its own session by way of others. As in PostgreSQL, a cycle that passes through the order of a
+    /// queue is broken by changing that order. True when the search has to be repeated, because a node has not surrendered its locks yet.
+    pub(crate) fn search_deadlock(&mut self, asked: Asked) -> bool {
+        for reorderings in 0.. {
+            if self.place(asked).is_none() {
+                return false;
+            }
+            let Some(cycle) = self.cycle(asked.owner, false).or_else(|| self.cycle(asked.owner, true)) else { break };
+            let in_queue = cycle.iter().find_map(|edge| Some((edge, edge.blocker.ahead_at?)));
+            let Some((edge, ahead_at)) = in_queue.filter(|_| reorderings < REORDERINGS_MAX) else {
+                let listed = cycle.iter().map(|edge| self.listed_wait(edge.name, &edge.wait, vec![self.session(edge.blocker.owner).pid]));
+                self.events.push(Event::Deadlock(asked, listed.collect()));
+                self.give_up(asked.owner);
+                return false;
+            };
+            if let Some(lock) = self.locks.get_mut(&edge.name) {
+                lock.waits[ahead_at..=edge.place].rotate_right(1);
+            }
+            self.settle(edge.name);
+        }
+        self.edges(asked.owner).iter().any(|edge| edge.blocker.is_cached)
+    }
+
+    /// A shortest cycle that begins with an owner's wait.
+    fn cycle(&self, start: OwnerId, through_queues: bool) -> Option<Vec<Edge>> {
+        // For each waiting owner that was reached, the edge that led to it.
+        let mut reached: BTreeMap<OwnerId, Edge> = BTreeMap::new();
+        let mut open = VecDeque::from([start]);
+        while let Some(owner) = open.pop_front() {
+            for edge in
+                self.edges(owner).into_iter().filter(|edge| !edge.blocker.is_cached && (through_queues || edge.blocker.ahead_at.is_none()))
+            {
+                let Some(next) = self.waiting.get(&self.session(edge.blocker.owner).id).copied() else { continue };
+                if next == start {
+                    let mut cycle: Vec<Edge> =
+                        std::iter::successors(Some(edge), |edge| reached.get(&edge.wait.asked.owner).copied()).collect();
+                    cycle.reverse();
+                    return Some(cycle);
+                }
+                reached.entry(next).or_insert_with(|| {
+                    open.push_back(next);
+                    edge
+                });
+            }
+        }
+        None
+    }
+
+    fn edges(&self, owner: OwnerId) -> Vec<Edge> {
+        let found = || {
+            let name = self.owners.get(&owner)?.waits_for?;
+            let lock = self.locks.get(&name)?;
+            let (place, wait) = lock.waits.iter().enumerate().find(|(_, wait)| wait.asked.owner == owner)?;
+            Some(lock.blockers(name, wait, place).map(|blocker| Edge { name, place, wait: *wait, blocker }).collect())
+        };
+        found().unwrap_or_default()
+    }
+}

@@ -1,0 +1,150 @@
+//! Advisory locks: one stream is one session's.
+//!
+//! The lead passes from one node to another without a word between them, and each does its part so that two never grant the same lock. The
+//! old leader ends its streams as soon as it does not lead any more, or cannot make sure of that. The new leader grants nothing for a while.
+
+use std::time::Duration;
+
+use quire_kit::{clock, random, task};
+use quire_proto::v1;
+use quire_types::{DatabaseId, LockMode, LockName};
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Status, Streaming};
+
+use super::{CONFIRM_MAX, LOOK_INTERVAL, LockService, Replies};
+use crate::locks::{Answer, Asked, ClientId, Policy, Session};
+
+/// For so long a new leader grants nothing. One that was cut off knows a second later (its lease), and then looks and asks once more; by then
+/// nobody has been elected for 1.5 s at the earliest.
+const SETTLING: Duration = Duration::from_secs(1);
+const _: () = assert!(1000 + LOOK_INTERVAL.as_millis() + CONFIRM_MAX.as_millis() < 1500 + SETTLING.as_millis(), "two may grant one lock");
+/// A caller waits so long for a new leader to begin; then it looks for another.
+const BEGIN_MAX: Duration = Duration::from_secs(2);
+
+/// A session's stream.
+pub(super) struct Stream {
+    /// One for each request, and a session has one request under way: never more than a few wait here.
+    replies: mpsc::UnboundedSender<Result<v1::LockReply, Status>>,
+    /// Dropped with this, which tells the task that reads the requests.
+    _is_open: oneshot::Sender<()>,
+}
+
+impl Stream {
+    pub(super) fn tell(&self, request: u64, outcome: v1::LockOutcome) {
+        // A session that is gone has dropped its end.
+        let _gone = self.replies.send(Ok(v1::LockReply { id: request, outcome: outcome.into() }));
+    }
+
+    pub(super) fn end(self, why: &Status) {
+        let _gone = self.replies.send(Err(why.clone()));
+    }
+}
+
+/// How a wait has ended, in the words of a stream.
+pub(super) fn outcome(status: v1::lock_answer::Status) -> v1::LockOutcome {
+    match status {
+        v1::lock_answer::Status::Done => v1::LockOutcome::Done,
+        v1::lock_answer::Status::Deadlock => v1::LockOutcome::Deadlock,
+        _ => v1::LockOutcome::Busy,
+    }
+}
+
+impl LockService {
+    pub(super) async fn open_stream(&self, requests: Streaming<v1::LockRequest>) -> Result<Replies<v1::LockReply>, Status> {
+        self.settled().await?;
+        let ((replies, outgoing), (is_open, ended)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let client = ClientId(random::u64());
+        let mut state = self.state.lock();
+        if state.leads_since.is_none() {
+            return Err(Status::unavailable("this node does not lead any more"));
+        }
+        state.sessions.insert(client, Stream { replies, _is_open: is_open });
+        task::spawn("session's locks", self.clone().serve(client, requests, ended));
+        Ok(Box::pin(UnboundedReceiverStream::new(outgoing)))
+    }
+
+    /// Waits until this node has led for long enough to grant locks.
+    async fn settled(&self) -> Result<(), Status> {
+        let began = clock::now();
+        loop {
+            self.confirm().await?;
+            if self.state.lock().leads_since.is_some_and(|since| clock::since(since) >= SETTLING) {
+                return Ok(());
+            }
+            if clock::since(began) >= BEGIN_MAX {
+                return Err(Status::unavailable("this node has only begun to lead"));
+            }
+            clock::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Does what a session asks for, one request after the other.
+    async fn serve(self, client: ClientId, mut requests: Streaming<v1::LockRequest>, mut ended: oneshot::Receiver<()>) {
+        let why = loop {
+            let request = tokio::select! {
+                biased;
+                _ = &mut ended => return,
+                request = requests.message() => request,
+            };
+            match request {
+                Ok(Some(request)) => {
+                    if let Err(status) = self.answer(client, request).await {
+                        break Some(status);
+                    }
+                }
+                Ok(None) | Err(_) => break None,
+            }
+        };
+        self.state.lock().close(client, why.as_ref());
+    }
+
+    async fn answer(&self, client: ClientId, request: v1::LockRequest) -> Result<(), Status> {
+        let action = v1::LockAction::try_from(request.action).map_err(|_| Status::invalid_argument("action"))?;
+        let owner = client.itself();
+        self.confirm().await?;
+        let mut state = self.state.lock();
+        if !state.sessions.contains_key(&client) {
+            return Ok(()); // it was ended meanwhile, and told why
+        }
+        state.table.introduce(owner, Session { id: if request.session == 0 { client.0 } else { request.session }, pid: request.pid });
+        if action != v1::LockAction::GiveUp && state.table.waits(owner) {
+            return Err(Status::invalid_argument("a request before the reply to the last one"));
+        }
+        let outcome = match action {
+            v1::LockAction::Confirm => Some(v1::LockOutcome::Done),
+            v1::LockAction::GiveUp => {
+                state.table.release_since(owner, request.id);
+                None
+            }
+            v1::LockAction::GiveBack => {
+                request.locks.iter().map(named).for_each(|(name, mode)| state.table.release(owner, name, mode));
+                Some(v1::LockOutcome::Done)
+            }
+            v1::LockAction::Take | v1::LockAction::Try => {
+                let [lock] = request.locks.as_slice() else { return Err(Status::invalid_argument("not one lock")) };
+                let ((name, mode), asked) = (named(lock), Asked { owner, request: request.id, mark: request.id });
+                match state.table.ask(asked, name, mode, if action == v1::LockAction::Take { Policy::Wait } else { Policy::NoWait }) {
+                    Answer::Granted => Some(v1::LockOutcome::Done),
+                    Answer::Busy => Some(v1::LockOutcome::Busy),
+                    Answer::Deadlock => Some(v1::LockOutcome::Deadlock),
+                    Answer::Full => Some(v1::LockOutcome::Full),
+                    Answer::Waits => {
+                        self.watch(&mut state, asked, 0, request.deadlock_timeout_ms);
+                        None
+                    }
+                }
+            }
+        };
+        state.deliver();
+        if let (Some(outcome), Some(stream)) = (outcome, state.sessions.get(&client)) {
+            stream.tell(request.id, outcome);
+        }
+        Ok(())
+    }
+}
+
+fn named(lock: &v1::AdvisoryLock) -> (LockName, LockMode) {
+    let mode = if lock.is_shared { LockMode::Share } else { LockMode::Exclusive };
+    (LockName::Advisory { database: DatabaseId(lock.database), key: lock.key, is_pair: lock.is_pair }, mode)
+}

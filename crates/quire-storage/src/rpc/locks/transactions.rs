@@ -1,0 +1,326 @@
+//! The locks of transactions. A compute node has one connection for all of them: its operations come with its requests for snapshots, and
+//! the ends of waits go back as events. Its locks end with that stream of events, or when it is silent while others may wait for it.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use parking_lot::Mutex;
+use quire_kit::random;
+use quire_log::Level;
+use quire_proto::v1::lock_answer::Status as Stopped;
+use quire_proto::v1::lock_operation::Operation;
+use quire_proto::v1::take_locks::Policy as WirePolicy;
+use quire_proto::{Malformed, decode_rows, v1};
+use quire_types::{Commit, LockMode, LockName, Outcome, RowId, TableId};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::Status;
+
+use super::{LockService, Replies, State, changing};
+use crate::locks::{Answer, Asked, ClientId, LockTable, OwnerId, Policy, Session};
+
+/// A node that holds locks sends a request every half second. After so many looks without one, about 3.5 s, it loses them. Looks are counted
+/// instead of time, so that a leader that was stalled itself does not blame the node.
+const SILENT_LOOKS_MAX: u32 = 35;
+
+/// A compute node's connection.
+pub(super) struct Node {
+    /// One for each wait and each cached lock at most.
+    events: mpsc::UnboundedSender<Result<v1::LockEvent, Status>>,
+    /// That of its last message with operations.
+    sequence: u64,
+    silent_looks: u32,
+}
+
+impl Node {
+    pub(super) fn tell(&self, event: v1::lock_event::Event) {
+        // A node that is gone has dropped its end.
+        let _gone = self.events.send(Ok(v1::LockEvent { event: Some(event) }));
+    }
+
+    pub(super) fn revoke(&self, table: TableId) {
+        self.tell(v1::lock_event::Event::Revoke(table.0));
+    }
+
+    pub(super) fn end(self, why: &Status) {
+        let _gone = self.events.send(Err(why.clone()));
+    }
+}
+
+/// Closes a connection when its stream of events is dropped.
+struct Closes(Arc<Mutex<State>>, ClientId);
+
+impl Drop for Closes {
+    fn drop(&mut self) {
+        self.0.lock().close(self.1, None);
+    }
+}
+
+/// Keeps a transaction's locks while its commit is under way, whatever becomes of its compute node.
+pub(crate) struct Committing {
+    state: Arc<Mutex<State>>,
+    owner: OwnerId,
+    is_committed: bool,
+}
+
+impl Committing {
+    /// The log has decided, and this node shows the decision to readers.
+    pub(crate) fn end(mut self, outcome: &Outcome) {
+        self.is_committed = outcome.committed().is_some();
+    }
+}
+
+impl Drop for Committing {
+    fn drop(&mut self) {
+        changing(&self.state, |table| table.end_commit(self.owner, self.is_committed));
+    }
+}
+
+impl State {
+    pub(super) fn close_silent_nodes(&mut self) {
+        let mut silent = vec![];
+        for (client, node) in &mut self.nodes {
+            node.silent_looks = if self.table.depends_on(*client) { node.silent_looks + 1 } else { 0 };
+            silent.extend((node.silent_looks > SILENT_LOOKS_MAX).then_some(*client));
+        }
+        for client in silent {
+            tracing::info!(connection = client.0, "a compute node is silent and loses its locks");
+            metrics::counter!("quire_storage_silent_lock_holders_total").increment(1);
+            self.close(client, Some(&Status::deadline_exceeded("the compute node was silent for too long")));
+        }
+    }
+}
+
+impl LockService {
+    pub(super) fn open_connection(&self) -> Replies<v1::LockEvent> {
+        let (events, outgoing) = mpsc::unbounded_channel();
+        let (node, outgoing) = (Node { events, sequence: 0, silent_looks: 0 }, UnboundedReceiverStream::new(outgoing));
+        if self.replica.published().agreed().level() < Level::SEVENTH {
+            node.tell(v1::lock_event::Event::Connected(0));
+            return Box::pin(outgoing);
+        }
+        let (client, term) = (ClientId(random::u64().max(1)), self.replica.term());
+        node.tell(v1::lock_event::Event::Connected(client.0));
+        let mut state = self.state.lock();
+        state.lead_in(term);
+        state.nodes.insert(client, node);
+        let closes = Closes(self.state.clone(), client);
+        Box::pin(outgoing.map(move |event| {
+            let _with_the_stream = &closes;
+            event
+        }))
+    }
+
+    /// Carries out a node's operations. `None` when the node has lost its connection, or loses it by this message.
+    pub(crate) fn operate(&self, message: v1::LockOperations) -> Option<v1::LockAnswers> {
+        let (client, term) = (ClientId(message.connection), self.replica.term());
+        let mut state = self.state.lock();
+        state.lead_in(term);
+        let node = state.nodes.get_mut(&client)?;
+        node.silent_looks = 0;
+        if message.operations.is_empty() {
+            return Some(v1::LockAnswers::default());
+        }
+        node.sequence += 1;
+        let answers: Result<Vec<_>, Malformed> = match node.sequence == message.sequence {
+            true => {
+                message.operations.into_iter().filter_map(|operation| self.carry_out(&mut state, client, operation).transpose()).collect()
+            }
+            false => Err(Malformed("locks.sequence")),
+        };
+        match answers {
+            Ok(answers) => {
+                state.deliver();
+                Some(v1::LockAnswers { answers })
+            }
+            Err(malformed) => {
+                state.close(client, Some(&Status::aborted(malformed.to_string())));
+                None
+            }
+        }
+    }
+
+    fn carry_out(&self, state: &mut State, client: ClientId, operation: v1::LockOperation) -> Result<Option<v1::LockAnswer>, Malformed> {
+        let table = &mut state.table;
+        match operation.operation.ok_or(Malformed("lock_operation"))? {
+            Operation::Take(take) => {
+                let asked = Asked { owner: introduce(table, client, take.owner)?, request: take.request, mark: take.mark };
+                let answer = if take.rows.is_empty() { take_named(table, asked, &take)? } else { take_set(table, asked, &take)? };
+                if matches!(answer.status(), Stopped::Queued | Stopped::QueuedForSet) {
+                    self.watch(state, asked, take.timeout_ms, take.deadlock_timeout_ms);
+                }
+                return Ok(Some(answer));
+            }
+            Operation::GiveUp(number) => table.give_up(OwnerId { client, number }),
+            Operation::Release(held) => {
+                let owner = owner_id(client, held.owner)?;
+                for lock in &held.locks {
+                    let (name, mode) = named(lock)?;
+                    table.release(owner, name, mode);
+                }
+            }
+            Operation::ReleaseSince(held) => table.release_since(owner_id(client, held.owner)?, held.mark),
+            Operation::End(number) => table.end(OwnerId { client, number }),
+            Operation::Surrender(surrender) => {
+                let mut granted = vec![];
+                for held in surrender.held {
+                    let owner = introduce(table, client, held.owner)?;
+                    for lock in &held.locks {
+                        granted.push((owner, held.mark, named(lock)?.1));
+                    }
+                }
+                table.surrender(client, TableId(surrender.table), granted);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a commit has to wait, because another transaction holds up the commits to one of its tables.
+    pub(crate) fn holds_up(&self, commit: &Commit, locks: &v1::CommitLocks) -> bool {
+        let owner = owner_id(ClientId(locks.connection), locks.owner).ok();
+        let state = self.state.lock();
+        commit.writes.iter().any(|write| state.table.holds_up_commits(write.table, owner))
+    }
+
+    /// Keeps the locks of a commit that is about to be proposed. A commit that lacks a lock which it needs is emptied and marked, and still
+    /// goes into the log: an earlier attempt under its id may have committed, and only the log knows.
+    pub(crate) fn begin_commit(&self, commit: &mut Commit, locks: &v1::CommitLocks) -> Option<Committing> {
+        let (client, term) = (ClientId(locks.connection), self.replica.term());
+        let owner = owner_id(client, locks.owner).ok()?;
+        let mut state = self.state.lock();
+        state.lead_in(term);
+        let is_connected = state.nodes.contains_key(&client);
+        let table = &mut state.table;
+        let has_its_locks = is_connected && table.knows(owner);
+        let has_its_keys =
+            !locks.locks_keys || is_connected && introduce(table, client, locks.owner).is_ok() && lock_keys(table, owner, commit);
+        if locks.are_needed && !has_its_locks || !has_its_keys {
+            let (catalog, writes, reads, needs, notifications) = Default::default();
+            *commit = Commit { catalog, writes, reads, needs, notifications, lacks_locks: true, ..*commit };
+        }
+        table.knows(owner).then(|| {
+            table.begin_commit(owner);
+            Committing { state: self.state.clone(), owner, is_committed: false }
+        })
+    }
+}
+
+fn owner_id(client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, Malformed> {
+    owner.filter(|owner| owner.number > 0).map(|owner| OwnerId { client, number: owner.number }).ok_or(Malformed("lock_owner"))
+}
+
+fn introduce(table: &mut LockTable, client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, Malformed> {
+    let (id, v1::LockOwner { session, pid, .. }) = (owner_id(client, owner)?, owner.unwrap_or_default());
+    table.introduce(id, Session { id: session, pid });
+    Ok(id)
+}
+
+/// A lock that a transaction may name.
+fn named(lock: &v1::Lock) -> Result<(LockName, LockMode), Malformed> {
+    match lock.try_into()? {
+        (LockName::Advisory { .. } | LockName::RowSet(..), _) | (_, LockMode::Cached) => Err(Malformed("lock")),
+        named => Ok(named),
+    }
+}
+
+/// Locks the keys that a commit claims and references; false when one of them is not free.
+fn lock_keys(table: &mut LockTable, owner: OwnerId, commit: &Commit) -> bool {
+    let asked = Asked { owner, request: 0, mark: 0 };
+    commit.writes.iter().all(|write| {
+        let keys =
+            write.keys.iter().map(|key| (key, LockMode::Insert)).chain(write.key_reads.iter().map(|key| (key, LockMode::ForKeyShare)));
+        keys.into_iter().all(|(key, mode)| {
+            let name = LockName::of_key(write.table, *key);
+            set_in_the_way(table, owner, (name, mode), None, WirePolicy::NoWait).is_none()
+                && table.ask(asked, name, mode, Policy::NoWait) == Answer::Granted
+        })
+    })
+}
+
+/// Another owner's bitmap that has the row of a key, or may have it where the row's id is not known. An owner that holds the key already goes
+/// on: the bitmap's owner was told of that key, and waits for it.
+fn set_in_the_way(
+    table: &LockTable,
+    owner: OwnerId,
+    (name, mode): (LockName, LockMode),
+    row: Option<u64>,
+    policy: WirePolicy,
+) -> Option<LockName> {
+    let LockName::Key(of, _) = name else { return None };
+    let is_of_any_row = policy == WirePolicy::Ahead || mode == LockMode::ForKeyShare;
+    let set = table.set_in_the_way(owner, of, mode, |rows| row.map_or(is_of_any_row, |row| rows.contains(RowId(row))));
+    set.filter(|_| !table.holds(owner, name))
+}
+
+fn take_named(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
+    let wire = WirePolicy::try_from(take.policy).map_err(|_| Malformed("take_locks.policy"))?;
+    let policy = match wire {
+        WirePolicy::Wait | WirePolicy::Ahead => Policy::Wait,
+        WirePolicy::NoWait | WirePolicy::Skip => Policy::NoWait,
+        WirePolicy::Outwait => Policy::Outwait,
+    };
+    let mut answer = v1::LockAnswer { request: asked.request, ..Default::default() };
+    for lock in &take.locks {
+        if wire == WirePolicy::Skip && answer.done - answer.skipped.len() as u32 == take.enough {
+            break;
+        }
+        let (name, mode) = named(lock)?;
+        let stopped = match set_in_the_way(table, asked.owner, (name, mode), lock.row, wire) {
+            Some(_) if wire == WirePolicy::Ahead => Stopped::Busy,
+            Some(set) => outwait(table, asked, set, policy),
+            None => stopped_by(table.ask(asked, name, mode, policy)),
+        };
+        match stopped {
+            Stopped::Done => {
+                if let LockName::Table(id) = name
+                    && mode.is_weak()
+                    && table.cache(asked.owner.client, id)
+                {
+                    answer.cached.push(id.0);
+                }
+            }
+            Stopped::Busy if matches!(wire, WirePolicy::Skip | WirePolicy::Ahead) => answer.skipped.push(answer.done),
+            stopped => {
+                answer.set_status(stopped);
+                break;
+            }
+        }
+        answer.done += 1;
+    }
+    Ok(answer)
+}
+
+fn take_set(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
+    let [lock] = take.locks.as_slice() else { return Err(Malformed("take_locks.locks")) };
+    let (LockName::RowSet(of, _), mode) = lock.try_into()? else { return Err(Malformed("take_locks.locks")) };
+    let rows = decode_rows(&take.rows, "take_locks.rows")?;
+    let mut answer = v1::LockAnswer { request: asked.request, ..Default::default() };
+    match table.set_in_the_way(asked.owner, of, mode, |held| held.first_common(&rows).is_some()) {
+        Some(set) => {
+            answer.set_status(outwait(table, asked, set, if take.policy() == WirePolicy::NoWait { Policy::NoWait } else { Policy::Wait }))
+        }
+        None => (answer.done, answer.contended) = (1, table.add_set(asked, of, mode, &rows)),
+    }
+    Ok(answer)
+}
+
+/// Waits for the end of another owner's bitmap, if the policy allows.
+fn outwait(table: &mut LockTable, asked: Asked, set: LockName, policy: Policy) -> Stopped {
+    if policy == Policy::NoWait {
+        return Stopped::Busy;
+    }
+    match table.ask(asked, set, LockMode::Exclusive, Policy::Outwait) {
+        Answer::Waits => Stopped::QueuedForSet,
+        answer => stopped_by(answer),
+    }
+}
+
+fn stopped_by(answer: Answer) -> Stopped {
+    match answer {
+        Answer::Granted => Stopped::Done,
+        Answer::Waits => Stopped::Queued,
+        Answer::Busy => Stopped::Busy,
+        Answer::Deadlock => Stopped::Deadlock,
+        Answer::Full => Stopped::Full,
+    }
+}
