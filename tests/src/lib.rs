@@ -46,6 +46,9 @@ pub use random::Random;
 mod lines;
 pub use lines::lines;
 
+mod blocked;
+pub use blocked::{Blocked, blocked};
+
 pub mod history;
 pub mod workload;
 
