@@ -1,0 +1,63 @@
+"""The specs with their expected outputs, from Debian's source package, and the list of known differences."""
+
+import difflib
+import pathlib
+from dataclasses import dataclass
+
+from clients.packages import Shelf
+from clients.servers import Failed, Postgres
+
+SOURCE_PACKAGE = "postgresql-15"
+KNOWN_DIFFERENCES = pathlib.Path(__file__).with_name("known_differences.txt")
+# This spec tests the cumulative statistics of PostgreSQL's server, not transactions.
+LEFT_OUT = {"stats"}
+
+
+@dataclass(frozen=True)
+class Spec:
+    folder: pathlib.Path
+    name: str
+
+    @property
+    def path(self) -> pathlib.Path:
+        return self.folder / "specs" / f"{self.name}.spec"
+
+    def difference(self, output: str) -> str:
+        """The shortest diff to an expected file; empty if one is equal. As in pg_regress, NAME_0 to NAME_9 count too."""
+        expected = self.folder / "expected"
+        files = [expected / f"{self.name}.out", *sorted(expected.glob(f"{self.name}_[0-9].out"))]
+        lines = output.splitlines(keepends=True)
+        diffs = (
+            difflib.unified_diff(file.read_text().splitlines(keepends=True), lines, file.name, "output") for file in files
+        )
+        return min(("".join(diff) for diff in diffs), key=len)
+
+
+def source(packages: pathlib.Path) -> pathlib.Path:
+    """The source of the installed PostgreSQL. Debian withdraws a version after an update; the newest serves then."""
+    shelf, version = Shelf(packages, {}), Postgres().package_version()
+    try:
+        return shelf.debian_source(SOURCE_PACKAGE, version)
+    except Failed as error:
+        print(f"no source of {SOURCE_PACKAGE} {version}, trying the newest: {error}", flush=True)
+        return shelf.debian_source(SOURCE_PACKAGE)
+
+
+def scheduled(packages: pathlib.Path) -> dict[str, Spec]:
+    """The specs that PostgreSQL's own `make check` runs, in its order."""
+    folder = source(packages) / "src" / "test" / "isolation"
+    lines = (folder / "isolation_schedule").read_text().splitlines()
+    names = (name for line in lines if line.startswith("test:") for name in line.split()[1:])
+    return {name: Spec(folder, name) for name in names if name not in LEFT_OUT}
+
+
+def known_differences() -> dict[str, str]:
+    """The cause for each spec that does not match on Quire."""
+    causes = {}
+    for line in KNOWN_DIFFERENCES.read_text().splitlines():
+        if line and not line.startswith("#"):
+            name, _, cause = line.partition(": ")
+            if not cause or name in causes:
+                raise Failed(f"{KNOWN_DIFFERENCES.name}: expected a new spec and its cause, found: {line}")
+            causes[name] = cause
+    return causes
