@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos upgrade sim random-queries clients fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos upgrade sim random-queries clients isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -67,7 +67,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python deny build warnings packages tests ## all checks: what CI runs
+test: setup-tests fmt python deny build warnings packages isolation-slice tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -115,6 +115,17 @@ random-queries: setup-tests release ## random statements on PostgreSQL and on Qu
 
 clients: setup-tests release ## the test suites of PostgreSQL's clients, from their packages, on PostgreSQL and on Quire; SUITES='asyncpg django' runs some, ARGS= passes more
 	@cd tests && PYTHONPATH=../benches PYTHONDONTWRITEBYTECODE=1 python3 -m clients --quire $(BIN) --packages $(CACHE)/clients --out $(CURDIR)/reports/clients $(ARGS) $(SUITES)
+
+ISOLATION := env PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 python3 -m isolation --quire $(BIN) --packages $(CACHE)/clients --out reports/isolation
+
+isolation: setup-tests release ## PostgreSQL's isolation specs, from its packages, over three compute nodes; SPECS='nowait timeouts' runs some, ARGS=--postgres on PostgreSQL
+	@$(ISOLATION) $(ARGS) $(SPECS)
+
+# Of what was built last. Only Debian 12 and its kin have these packages; CI never skips the specs.
+isolation-slice:
+	@if [ "$${CI:-}" = true ] || [ -d /usr/lib/postgresql/15 ]; then \
+		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update nowait-3 skip-locked-3 update-conflict-out; \
+	else echo "== specs: skipped, Debian's PostgreSQL 15 is not installed"; fi
 
 fuzz: release ## broken input for each parser: SECONDS=400 or CASES= for each of TARGETS= (all); SEED= is the first case's
 	@cd tests && PYTHONPATH=../benches PYTHONDONTWRITEBYTECODE=1 python3 -m fuzz --quire $(BIN) --out $(CURDIR)/reports/fuzz \
