@@ -200,7 +200,7 @@ pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
 }
 
 async fn open(node: &Node) -> Result<(u64, Streaming<v1::LockEvent>), Status> {
-    let mut events = node.locks()?.connect(v1::ConnectRequest {}).await?.into_inner();
+    let mut events = node.locks()?.attach(v1::AttachRequest {}).await?.into_inner();
     match events.message().await?.and_then(|first| first.event) {
         Some(Event::Connected(id)) => Ok((id, events)),
         _ => Err(Status::unavailable("the connection for locks has ended at once")),

@@ -46,7 +46,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Storage/Past", NODES),
     ("Pages/ReadPages", NODES),
     ("Pages/Upload", NODES),
-    ("Locks/Connect", NODES),
+    ("Locks/Attach", NODES),
     ("Locks/Hold", NODES),
     ("Locks/List", NODES),
     ("Admin/Status", ALL),

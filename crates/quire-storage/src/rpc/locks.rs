@@ -222,10 +222,10 @@ fn changing<T>(state: &Mutex<State>, change: impl FnOnce(&mut LockTable) -> T) -
 
 #[tonic::async_trait]
 impl v1::locks_server::Locks for LockService {
-    type ConnectStream = Replies<v1::LockEvent>;
+    type AttachStream = Replies<v1::LockEvent>;
     type HoldStream = Replies<v1::LockReply>;
 
-    async fn connect(&self, _: Request<v1::ConnectRequest>) -> Result<Response<Self::ConnectStream>, Status> {
+    async fn attach(&self, _: Request<v1::AttachRequest>) -> Result<Response<Self::AttachStream>, Status> {
         self.confirm().await?;
         Ok(Response::new(self.open_connection()))
     }
