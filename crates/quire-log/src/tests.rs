@@ -13,6 +13,8 @@ use quire_types::{
 
 use crate::{Level, State};
 
+mod checked_at;
+
 const T: TableId = TableId(16_400);
 
 fn table(id: TableId, name: &str) -> TableDef {
