@@ -14,7 +14,7 @@ use quire_walk::{VisitMut, visit_expressions};
 use crate::names::functions::{is_polymorphic, takes};
 use crate::names::resolver::Resolver;
 use crate::names::typed_arguments::ARGUMENT;
-use crate::names::{function_calls, function_parameters};
+use crate::names::{function_parameters, resolve_names};
 use crate::syntax::ast::call;
 use crate::syntax::bound_parameters::{parameter_number, replace};
 use crate::syntax::column_names::column_name;
@@ -108,6 +108,12 @@ impl Calls<'_> {
             return None;
         }
         let mut body = self.expression(function)?;
+        let has_arrays = function.types().any(|ty| matches!(ty, FunctionType::Value(SqlType::Array(_), _)));
+        if function.is_strict && !is_strict(&body, has_arrays) {
+            return None;
+        }
+        // The body names no relation. If a name in it is wrong, the call reports the error when it runs.
+        resolve_names::resolve_expression(&mut body, &Resolver { catalog: self.catalog, search_path: self.path }, &|_| false).ok()?;
         let mut uses = vec![0; args.len()];
         let mut size = 0;
         let _: ControlFlow<()> = visit_expressions(&body, |expr| {
@@ -120,8 +126,7 @@ impl Calls<'_> {
             ControlFlow::Continue(())
         });
         self.added += size;
-        let has_arrays = function.types().any(|ty| matches!(ty, FunctionType::Value(SqlType::Array(_), _)));
-        if function.is_strict && !(is_strict(&body, has_arrays) && uses.iter().all(|uses| *uses > 0)) {
+        if function.is_strict && uses.contains(&0) {
             return None;
         }
         // What is computed once must not be computed twice, and what is computed must not be left out.
@@ -162,7 +167,7 @@ impl Calls<'_> {
             && select.distinct.is_none()
             && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         let item = select.projection.pop().filter(|_| is_alone && select.projection.is_empty())?;
-        let (SelectItem::UnnamedExpr(mut expr) | SelectItem::ExprWithAlias { mut expr, .. }) = item else { return None };
+        let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else { return None };
         let calls = |expr: &Expr| match expr {
             Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } | Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
                 ControlFlow::Break(())
@@ -178,17 +183,7 @@ impl Calls<'_> {
             }
             _ => ControlFlow::Continue(()),
         };
-        if visit_expressions(&expr, calls).is_break() {
-            return None;
-        }
-        let mut failed = false;
-        let _: ControlFlow<()> = quire_walk::visit_expressions_mut(&mut expr, |expr| {
-            if let Expr::Function(function) = expr {
-                failed |= function_calls::resolve(function, &resolver).is_err();
-            }
-            ControlFlow::Continue(())
-        });
-        (!failed).then_some(expr)
+        visit_expressions(&expr, calls).is_continue().then_some(expr)
     }
 }
 
