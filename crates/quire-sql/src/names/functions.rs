@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
-use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SchemaId, SqlType, TableId, TypeId};
+use quire_types::{
+    ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SchemaId, SqlType, TableId, TypeId,
+};
 
 use crate::SqlError;
 use crate::names::function_calls;
@@ -229,6 +231,24 @@ pub(crate) fn actual_type(declared: FunctionType, function: &FunctionDef, given:
     if is_any_array(declared) { element.array() } else { element }
 }
 
+/// A function in PL/pgSQL with the types of a call in the place of its polymorphic types: each of its variables has one type. `None` for
+/// any other function. A variadic argument and `"any"` stay polymorphic, and PL/pgSQL refuses them.
+pub(crate) fn instantiated(function: &FunctionDef, given: &[Option<SqlType>]) -> Option<FunctionDef> {
+    if function.language != "plpgsql" || function.is_procedure() || !function.types().any(is_polymorphic) {
+        return None;
+    }
+    let actual = |ty: FunctionType| match is_polymorphic(ty) && ty != FunctionType::System(ANY) {
+        true => FunctionType::Value(actual_type(ty, function, given), None),
+        false => ty,
+    };
+    let mut instance = function.clone();
+    for argument in instance.arguments.iter_mut().filter(|argument| argument.mode != ArgumentMode::Variadic) {
+        argument.ty = actual(argument.ty);
+    }
+    instance.returns = actual(instance.returns);
+    Some(instance)
+}
+
 fn relation_place(catalog: &Catalog, id: TableId) -> Option<(SchemaId, &str)> {
     let table = catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str()));
     table.or_else(|| catalog.views.get(&id).map(|view| (view.schema, view.name.as_str())))
@@ -309,7 +329,7 @@ pub(crate) fn distance(given: Given, wanted: FunctionType) -> Option<u32> {
 pub(crate) fn takes(function: &FunctionDef, count: usize) -> bool {
     let all = function.given().count();
     let needed = function.given().filter(|argument| argument.default.is_none()).count();
-    let is_variadic = function.given().any(|argument| argument.mode == quire_types::ArgumentMode::Variadic);
+    let is_variadic = function.given().any(|argument| argument.mode == ArgumentMode::Variadic);
     (needed..=all).contains(&count) || is_variadic && count + 1 >= needed
 }
 
@@ -317,7 +337,7 @@ pub(crate) fn takes(function: &FunctionDef, count: usize) -> bool {
 pub(crate) fn choose<'a>(candidates: &'a [Arc<FunctionDef>], given: &[Given]) -> Result<Option<&'a Arc<FunctionDef>>, SqlError> {
     let fit = |function: &FunctionDef| {
         let arguments: Vec<_> = function.given().collect();
-        let variadic = arguments.last().filter(|last| last.mode == quire_types::ArgumentMode::Variadic);
+        let variadic = arguments.last().filter(|last| last.mode == ArgumentMode::Variadic);
         let as_array = given.len() == arguments.len() && given.last().is_some_and(|last| last.ty.is_some_and(|ty| ty.element().is_some()));
         let wanted = |at: usize| match variadic {
             Some(last) if at + 1 >= arguments.len() && !as_array => match last.ty {

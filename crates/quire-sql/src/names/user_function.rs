@@ -29,7 +29,7 @@ use quire_types::{
 use tokio::sync::{mpsc, oneshot};
 
 use crate::names::function_calls::called_as;
-use crate::names::functions::{Given, actual_type, choose, value_type};
+use crate::names::functions::{Given, actual_type, choose, instantiated, value_type};
 use crate::names::user_aggregate::Folding;
 use crate::{SqlError, values};
 
@@ -361,7 +361,10 @@ impl ScalarUDFImpl for UserFunction {
             Some(folding) => {
                 folding.fold(&arguments, (actual_type(folding.state, &function, &types), &gives), rows, &home, |call| self.run(call))
             }
-            None => self.run(FunctionCall { function, arguments, gives: gives.clone(), rows }),
+            None => {
+                let function = instantiated(&function, &types).map_or(function, Arc::new);
+                self.run(FunctionCall { function, arguments, gives: gives.clone(), rows })
+            }
         };
         let made = made.map_err(sql_error)?;
         if made.data_type() != gives.data_type() {

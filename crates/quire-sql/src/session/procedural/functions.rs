@@ -12,7 +12,7 @@ use quire_types::{
     TriggerTiming, TypeId, concatenated, is_range,
 };
 
-use crate::names::functions::{BPCHAR, is_polymorphic, shown_type, signature, value_type};
+use crate::names::functions::{BPCHAR, instantiated, is_polymorphic, shown_type, signature, value_type};
 use crate::planner::function_service::{FiredTrigger, Triggered};
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
@@ -26,6 +26,9 @@ use crate::{SqlError, values};
 
 /// Reads the body of a function in PL/pgSQL, with the checks that CREATE FUNCTION does.
 pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks: bool) -> Result<quire_plpgsql::Function, SqlError> {
+    // CREATE FUNCTION knows no call yet, and checks the body with `text` for the polymorphic types.
+    let instance = instantiated(function, &[]).filter(|_| checks);
+    let function = instance.as_ref().unwrap_or(function);
     let FunctionBody::Text(body) = &function.body else { return Err(SqlError::internal("a function in PL/pgSQL has no text")) };
     let (catalog, path) = (statement.cell.catalog(), statement.search_path());
     let ty = |ty: FunctionType| match ty {
@@ -73,7 +76,7 @@ impl Session {
         let catalog = self.statement.cell.catalog();
         // Types that it names may have changed with any definition.
         let is_as_then = |(def, then, _): &(Arc<FunctionDef>, Arc<Catalog>, Arc<quire_plpgsql::Function>)| {
-            Arc::ptr_eq(def, function) && defines_same(then, &catalog)
+            (Arc::ptr_eq(def, function) || def == function) && defines_same(then, &catalog)
         };
         if let Some((_, _, known)) = self.procedural.read.get(&function.id).filter(|known| is_as_then(known)) {
             return Ok(known.clone());
