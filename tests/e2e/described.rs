@@ -11,7 +11,7 @@ async fn parameters_have_the_types_of_their_places() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;
     client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, d date, n numeric(10, 2), s smallint)").await?;
-    let table: [(&str, &[Type]); 10] = [
+    let table: [(&str, &[Type]); 14] = [
         ("SELECT 1 FROM t WHERE id = $1 OR $1 IS NULL", &[Type::INT4]),
         (
             "SELECT CASE WHEN $1 THEN id ELSE $2 END, coalesce($3, d), nullif(s, $4) FROM t",
@@ -25,6 +25,10 @@ async fn parameters_have_the_types_of_their_places() -> Result<()> {
         ("MERGE INTO t USING (SELECT 1 AS i) s ON id = i WHEN MATCHED THEN UPDATE SET d = $1", &[Type::DATE]),
         ("EXPLAIN SELECT * FROM t WHERE id = $1", &[Type::INT4]),
         ("SELECT $1::regclass, $2::regtype", &[Type::REGCLASS, Type::REGTYPE]),
+        ("SELECT generate_subscripts(indkey, $1::int) FROM pg_index WHERE indrelid = $2::oid", &[Type::INT4, Type::OID]),
+        ("SELECT s FROM pg_index, generate_subscripts(indkey, $1) s", &[Type::INT4]),
+        ("SELECT 1 FROM pg_class WHERE oid = ANY ($1::oid[]) AND relnamespace = $2", &[Type::OID_ARRAY, Type::OID]),
+        ("SELECT pubname FROM pg_publication WHERE pubname = $1", &[Type::NAME]),
     ];
     for (sql, types) in table {
         assert_eq!(client.prepare(sql).await?.params(), types, "{sql}");

@@ -8,8 +8,15 @@ use crate::{Digits, Element, Figure, RangeOver, Reg, TypeId, is_range};
 
 /// Metadata key on an Arrow field: the SQL type, in the form [`SqlType::name`] prints, where Arrow cannot tell.
 pub const FIELD_SQL_TYPE: &str = "quire.sql_type";
+/// Metadata key on an Arrow field of a system catalog: the column's type in PostgreSQL (`oid`, `name`, `char`, `int2vector`, …).
+pub const FIELD_CATALOG_TYPE: &str = "quire.catalog_type";
 /// Metadata key on an Arrow field: the column's id.
 pub const FIELD_COLUMN_ID: &str = "quire.column_id";
+
+/// Whether a field is an `int2vector` or `oidvector` of a system catalog. Subscripts of these types begin at 0.
+pub fn is_catalog_vector(field: &Field) -> bool {
+    field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| matches!(ty.as_str(), "int2vector" | "oidvector"))
+}
 
 /// Before the id, in the name of an enum.
 pub(crate) const ENUM: &str = "enum:";
@@ -424,7 +431,7 @@ impl SqlType {
 
     /// Whether an array of such values is to Arrow one of texts or bigints, and what makes one has to note whose it is.
     pub fn is_noted_in_arrays(self) -> bool {
-        self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Reg(_))
+        self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_))
     }
 
     /// Whether values may be equal and be kept in different bytes, or are ordered otherwise than these are, or not at all.

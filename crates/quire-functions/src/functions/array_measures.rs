@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, Int32Builder, ListBuilder};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_types::is_catalog_vector;
 
 use super::arrays::arrays_of;
 use super::column_builders::int4s;
@@ -49,20 +50,28 @@ fn numbered(shape: Shape, number: i32) -> Option<Dimension> {
     shape.dimensions().get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
 }
 
+/// Gives a dimension of the first argument its bounds: a vector of the system catalogs is stored from 1 and counts from 0.
+fn rebased(call: &Call) -> impl Fn(Dimension) -> Dimension + Copy + use<> {
+    let shift = i32::from(call.fields.first().is_some_and(|field| is_catalog_vector(field)));
+    move |dimension| Dimension { first: dimension.first - shift, ..dimension }
+}
+
 /// A number about a dimension of each array.
 fn each(call: &Call, of: impl Fn(Dimension) -> i32) -> Result<ArrayRef> {
     let (arrays, numbers) = (arrays_of(&call.arrays[0])?, call.int4(1));
+    let rebased = rebased(call);
     int4s((0..call.rows).map(|row| {
         let known = arrays.lists.is_valid(row) && numbers.is_valid(row);
-        Ok(known.then(|| numbered(arrays.shape(row), numbers.value(row))).flatten().map(&of))
+        Ok(known.then(|| numbered(arrays.shape(row), numbers.value(row))).flatten().map(rebased).map(&of))
     }))
 }
 
 fn bounds(call: &Call) -> Result<ArrayRef> {
-    let arrays = arrays_of(&call.arrays[0])?;
+    let (arrays, rebased) = (arrays_of(&call.arrays[0])?, rebased(call));
     call.texts((0..call.rows).map(|row| {
         let shape = arrays.shape(row);
-        let bounds: String = shape.dimensions().iter().map(|dimension| format!("[{}:{}]", dimension.first, dimension.last())).collect();
+        let dimensions = shape.dimensions().iter().copied().map(rebased);
+        let bounds: String = dimensions.map(|dimension| format!("[{}:{}]", dimension.first, dimension.last())).collect();
         Ok(Some(bounds).filter(|bounds| !bounds.is_empty()))
     }))
 }
@@ -70,13 +79,14 @@ fn bounds(call: &Call) -> Result<ArrayRef> {
 /// All numbers of a dimension, the last one first where that is asked for.
 fn subscripts(call: &Call) -> Result<ArrayRef> {
     let (arrays, numbers) = (arrays_of(&call.arrays[0])?, call.int4(1));
+    let rebased = rebased(call);
     let is_reversed = |row: usize| call.arrays.get(2).is_some_and(|_| call.truth(2).value(row));
     let is_known = |row: usize| call.arrays.iter().all(|argument| argument.is_valid(row));
     let mut builder = ListBuilder::new(Int32Builder::new()).with_field(Field::new("item", DataType::Int32, true));
     for row in call.each_row() {
         let row = row?;
         let dimension = if is_known(row) { numbered(arrays.shape(row), numbers.value(row)) } else { None };
-        match dimension {
+        match dimension.map(rebased) {
             Some(dimension) if is_reversed(row) => builder.append_value((dimension.first..=dimension.last()).rev().map(Some)),
             Some(dimension) => builder.append_value((dimension.first..=dimension.last()).map(Some)),
             None => builder.append(true),

@@ -71,7 +71,7 @@ pub(super) fn is_noted(ty: SqlType) -> bool {
         SqlType::Numeric { precision, .. } => precision < 38,
         SqlType::Exact(digits) => digits.is_some(),
         SqlType::Array(item) => is_noted(item.ty()),
-        SqlType::Reg(_) => true,
+        SqlType::Oid | SqlType::Reg(_) => true,
         ty => ty.is_noted_text(),
     }
 }
@@ -170,7 +170,7 @@ impl ScalarUDFImpl for PgCast {
         {
             let field = Field::new("", from, true).with_metadata(noted.as_ref().map(FieldMetadata::to_hashmap).unwrap_or_default());
             let target = resolved(target_of(Some(name))?, &field, Some(value));
-            if target.is_noted_text() || matches!(target, SqlType::Exact(Some(_)) | SqlType::Reg(_)) {
+            if target.is_noted_text() || matches!(target, SqlType::Exact(Some(_)) | SqlType::Oid | SqlType::Reg(_)) {
                 return Ok(ExprSimplifyResult::Original(args));
             }
             // What is no such value is an error where it is asked for, which may be nowhere.

@@ -13,16 +13,13 @@ use crate::names::extension_types;
 use crate::names::resolver::Resolver;
 use crate::postgres::{builtin_types, oids, relations};
 use crate::syntax::ast::{call, number, object_name};
-use crate::syntax::casts::{cast, cast_to};
+use crate::syntax::casts::{ast_type, cast, cast_to};
 use crate::syntax::column_names::item_name;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::expressions::taken;
 use crate::syntax::identifiers::{fold, missing_relation, split};
 use crate::syntax::type_names;
 use crate::{SqlError, values};
-
-/// The function that says of a number that it is an oid.
-pub(crate) const OID: &str = "quire_oid";
 
 /// The oid of what has that name; `None` for a function, which the catalogs find.
 pub(crate) fn oid_named(of: Reg, name: &str, catalog: &Catalog, path: &[String]) -> Result<Option<i64>, SqlError> {
@@ -271,20 +268,17 @@ fn text_config(value: &Expr, data_type: &DataType) -> Option<Expr> {
     is_system_type(data_type, "regconfig").then(|| call("quire_text_config", vec![name()]))
 }
 
-/// Gives constants their numbers. A cast to `oid` is one to `bigint`, which is what the catalogs have.
+/// Gives constants their numbers.
 pub(crate) fn rewrite(expr: &mut Expr, catalog: &Catalog, path: &[String]) -> Result<(), SqlError> {
     compare_oids(expr, catalog);
     let Expr::Cast { expr: value, data_type, .. } = expr else { return Ok(()) };
     if let Some(name) = text_config(value, data_type) {
         *expr = name;
     } else if is_oid(data_type) {
-        if let Some(text) = literal(value) {
-            let invalid = |_| SqlError::new("22P02", format!("invalid input syntax for type oid: \"{text}\""));
-            **value = number(text.trim().parse::<i64>().map_err(invalid)?);
-        } else if let Some(of) = reg_function(value).or(is_function(value).then_some(Reg::Proc)) {
+        if let Some(of) = reg_function(value).or(is_function(value).then_some(Reg::Proc)) {
             to_oid_later(of, value);
         }
-        *expr = cast_to(taken(value), SqlType::Int8);
+        *data_type = ast_type(SqlType::Oid);
     } else if let Some(name) = literal(value).filter(|name| name.parse::<u32>().is_err())
         && let Ok(SqlType::Reg(of)) = type_names::sql_type(data_type)
         && let Some(oid) = oid_named(of, name, catalog, path)?
@@ -294,27 +288,23 @@ pub(crate) fn rewrite(expr: &mut Expr, catalog: &Catalog, path: &[String]) -> Re
     Ok(())
 }
 
-/// In the select list whose rows the client sees, what is cast to `oid` says so.
-pub(crate) fn note_oids(body: &mut SetExpr) {
+/// Names the result columns that are casts to `oid`: [`rewrite`] may put a call with another name under the cast.
+pub(crate) fn name_oids(body: &mut SetExpr) {
     match body {
         SetExpr::Select(select) => {
-            // ORDER BY may say it again, and must find it then.
-            let is_distinct = select.distinct.is_some();
             for item in &mut select.projection {
-                let (expr, alias) = match &*item {
-                    SelectItem::UnnamedExpr(expr) if is_cast_to_oid(expr) => (expr, None),
-                    SelectItem::ExprWithAlias { expr, alias } if is_cast_to_oid(expr) => (expr, Some(alias.clone())),
-                    _ => continue,
-                };
-                // What takes the cast's place would have another name.
-                let alias = alias.unwrap_or_else(|| Ident::with_quote('"', item_name(item).unwrap_or_else(|| "oid".into())));
-                *item = SelectItem::ExprWithAlias { expr: if is_distinct { expr.clone() } else { call(OID, vec![expr.clone()]) }, alias };
+                if let SelectItem::UnnamedExpr(expr) = &*item
+                    && is_cast_to_oid(expr)
+                {
+                    let alias = Ident::with_quote('"', item_name(item).unwrap_or_else(|| "oid".into()));
+                    *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
+                }
             }
         }
-        SetExpr::Query(query) => note_oids(&mut query.body),
+        SetExpr::Query(query) => name_oids(&mut query.body),
         SetExpr::SetOperation { left, right, .. } => {
-            note_oids(left);
-            note_oids(right);
+            name_oids(left);
+            name_oids(right);
         }
         _ => {}
     }

@@ -58,7 +58,7 @@ pub(crate) fn resolve(
     }
     if let Statement::Query(query) = &mut statement {
         name_special_values(&mut query.body);
-        reg_casts::note_oids(&mut query.body);
+        reg_casts::name_oids(&mut query.body);
     }
     user_types::in_statement(&mut statement, resolver)?;
     if let ControlFlow::Break(error) = statement.visit(&mut names) {
@@ -373,6 +373,8 @@ impl VisitorMut for Names<'_> {
     fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<Self::Break> {
         self.merges |= matches!(statement, Statement::Merge(_));
         self.called.push(rows_in_changes::relation_names(statement));
+        self.names_row |= whole_rows::has_json_items(rows_in_changes::changed_tables(statement));
+        self.names_row |= matches!(statement, Statement::Merge(merge) if whole_rows::gives_json_items(&merge.source));
         ControlFlow::Continue(())
     }
 
@@ -429,7 +431,7 @@ impl VisitorMut for Names<'_> {
             return flow(Err(too_many_targets()));
         }
         self.called.push(whole_rows::relation_names(select));
-        self.names_row |= whole_rows::has_json_items(select);
+        self.names_row |= whole_rows::has_json_items(&select.from);
         flow(check_joins(select))
     }
 

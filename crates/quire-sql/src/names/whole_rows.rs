@@ -81,10 +81,14 @@ pub(crate) fn name_in_full(select: &mut Select) {
 }
 
 /// Whether a function in FROM gives the items of a json array.
-pub(crate) fn has_json_items(select: &Select) -> bool {
+pub(crate) fn has_json_items<'t>(tables: impl IntoIterator<Item = &'t TableWithJoins>) -> bool {
     let mut found = false;
-    select.from.iter().for_each(|table| gather(table, false, &mut |factor, _| found |= json_items(factor).is_some()));
+    tables.into_iter().for_each(|table| gather(table, false, &mut |factor, _| found |= gives_json_items(factor)));
     found
+}
+
+pub(crate) fn gives_json_items(factor: &TableFactor) -> bool {
+    json_items(factor).is_some()
 }
 
 /// The columns of such a function.

@@ -16,7 +16,6 @@ use crate::SqlError;
 use crate::base::as_of;
 use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, register_function, repeat, text_of, truths};
 use crate::postgres::builtin_types::row_type_name;
-use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::transaction::scope::ScopeCell;
 
 /// Functions of advisory locks, and what they give; views of text are `void`. The session does what they say before it plans a statement
@@ -211,9 +210,6 @@ impl ScalarUDFImpl for TypeOf {
 }
 
 fn type_name(field: &Field) -> String {
-    if field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| ty == "oid") {
-        return SqlType::Oid.name();
-    }
     if let Some(ty) = SqlType::of_rows(field) {
         return ty.name();
     }

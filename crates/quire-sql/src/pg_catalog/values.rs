@@ -13,12 +13,10 @@ use datafusion::logical_expr::{
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quire_functions::functions::{cast_scalar, sql_error};
-use quire_types::SqlType;
+use quire_types::{FIELD_CATALOG_TYPE, SqlType, is_catalog_vector};
 
-use crate::names::reg_casts::OID;
 use crate::pg_catalog::{function_oids, udf};
 use crate::planner::operands::operand_field;
-use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::values::Home;
 
 pub(super) fn register(context: &SessionContext) {
@@ -27,7 +25,9 @@ pub(super) fn register(context: &SessionContext) {
     context.register_udf(ScalarUDF::from(Oid { signature: Signature::any(1, Volatility::Immutable) }));
 }
 
-/// A number as an `oid`.
+const OID: &str = "quire_oid";
+
+/// A number as an `oid`. Definitions that an earlier release stored call this function.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Oid {
     signature: Signature,
@@ -47,17 +47,12 @@ impl ScalarUDFImpl for Oid {
     }
 
     fn return_field_from_args(&self, _: ReturnFieldArgs) -> Result<FieldRef> {
-        let metadata = [(FIELD_CATALOG_TYPE.to_string(), "oid".to_string())].into_iter().collect();
-        Ok(Arc::new(Field::new(OID, DataType::Int64, true).with_metadata(metadata)))
+        Ok(Arc::new(SqlType::Oid.field(OID, true)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         args.args[0].cast_to(&DataType::Int64, None)
     }
-}
-
-fn is_vector(field: &Field) -> bool {
-    field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| matches!(ty.as_str(), "int2vector" | "oidvector"))
 }
 
 /// Our say in planning expressions over catalogs.
@@ -71,7 +66,7 @@ impl ExprPlanner for CatalogValues {
         let GetFieldAccess::ListIndex { key } = field_access else {
             return Ok(PlannerResult::Original(RawFieldAccessExpr { field_access, expr }));
         };
-        let key = if operand_field(&expr, schema).is_ok_and(|field| is_vector(&field)) { Box::new(*key + lit(1_i64)) } else { key };
+        let key = if operand_field(&expr, schema).is_ok_and(|field| is_catalog_vector(&field)) { Box::new(*key + lit(1_i64)) } else { key };
         Ok(PlannerResult::Original(RawFieldAccessExpr { field_access: GetFieldAccess::ListIndex { key }, expr }))
     }
 
@@ -144,7 +139,7 @@ impl ScalarUDFImpl for FunctionOid {
     }
 }
 
-/// `generate_subscripts(x, 1)` as a list: from 1, of a vector from 0.
+/// `generate_subscripts(x, 1)` as a list: from 1, of a vector from 0. Definitions that an earlier release stored call this function.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Subscripts {
     signature: Signature,
@@ -164,7 +159,7 @@ impl ScalarUDFImpl for Subscripts {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let first = if args.arg_fields.first().is_some_and(|field| is_vector(field)) { 0 } else { 1 };
+        let first = if args.arg_fields.first().is_some_and(|field| is_catalog_vector(field)) { 0 } else { 1 };
         let list = args.args[0].to_array(args.number_rows)?;
         udf::ordinals(&list, first).map(ColumnarValue::Array).map_err(sql_error)
     }

@@ -8,7 +8,7 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, Join, JoinType, LogicalPlan};
 use quire_functions::functions::{CAST, ENUM_RANGE, LISTED, STACKED};
-use quire_types::{Reg, SqlType, TableDef};
+use quire_types::{FIELD_CATALOG_TYPE, Reg, SqlType, TableDef};
 
 use crate::base::result::WireType;
 use crate::names::reg_casts::given_by_name;
@@ -16,7 +16,6 @@ use crate::planner::operands::operand_field;
 use crate::planner::scalar_subqueries::query_of;
 use crate::planner::type_coercion::CHOOSING;
 use crate::planner::wire_type::wire_type;
-use crate::postgres::relations::FIELD_CATALOG_TYPE;
 use crate::syntax::normalize::PRECISION;
 use crate::table::provider::QuireTable;
 

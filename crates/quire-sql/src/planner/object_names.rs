@@ -1,9 +1,9 @@
-//! Values of `regclass` and its kind are bigints to the planner, with a note of their type that some expressions lose. Here the note is
+//! Values of `oid`, `regclass` and its kind are bigints to the planner, with a note of their type that some expressions lose. Here the note is
 //! made again where it matters: where one of several values is chosen, and where a value becomes a text.
 
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quire_functions::functions::{CAST, cast_udf};
@@ -35,7 +35,7 @@ const OF_TEXTS: [&str; 14] = [
 /// The plan with such notes.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let has_one = |node: &LogicalPlan| {
-        let is_one = |ty: Option<SqlType>| matches!(ty, Some(SqlType::Reg(_))) || is_array_of_them(ty);
+        let is_one = |ty: Option<SqlType>| matches!(ty, Some(SqlType::Oid | SqlType::Reg(_))) || is_array_of_them(ty);
         let mut noted_fields = node.schema().fields().iter().filter(|field| field.data_type().is_nested() || noted(field).is_some());
         Ok(noted_fields.any(|field| is_one(SqlType::of_field(field))) || has_expression(node, |expr| is_one(cast_type(expr)))?)
     };
@@ -57,12 +57,25 @@ fn is_array_of_them(ty: Option<SqlType>) -> bool {
     matches!(ty.and_then(SqlType::element), Some(SqlType::Reg(_)))
 }
 
-fn noted(field: &Field) -> Option<Reg> {
-    Reg::named(field.metadata().get(FIELD_SQL_TYPE).filter(|_| *field.data_type() == DataType::Int64)?)
+fn noted(field: &Field) -> Option<SqlType> {
+    let name = field.metadata().get(FIELD_SQL_TYPE).filter(|_| *field.data_type() == DataType::Int64)?;
+    if name == "oid" { Some(SqlType::Oid) } else { Reg::named(name).map(SqlType::Reg) }
 }
 
-fn type_of(expr: &Expr, schema: &DFSchema) -> Option<Reg> {
+fn type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
     noted(operand_field(expr, schema).ok()?.as_ref())
+}
+
+/// The type of a choice among values. The type is `oid` only if no value can be outside the range of oids.
+fn common_type(values: &[&Expr], schema: &DFSchema) -> Option<SqlType> {
+    let types = || values.iter().filter_map(|value| type_of(value, schema));
+    let fits = |value: &&Expr| match value {
+        Expr::Literal(ScalarValue::Int64(Some(number)), _) => u32::try_from(*number).is_ok(),
+        Expr::Literal(ScalarValue::Int32(Some(number)), _) => *number >= 0,
+        Expr::Literal(constant, _) => constant.is_null(),
+        other => type_of(other, schema).is_some(),
+    };
+    types().find(|ty| *ty != SqlType::Oid).or_else(|| types().next().filter(|_| values.iter().all(fits)))
 }
 
 /// What a cast is to.
@@ -77,12 +90,12 @@ fn cast(expr: Expr, ty: SqlType) -> Expr {
 }
 
 fn with_notes(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
-    let among = match &expr {
+    let among: Vec<&Expr> = match &expr {
         Expr::ScalarFunction(call) if matches!(call.func.name(), "greatest" | "least") => call.args.iter().collect(),
         other => chosen(other),
     };
-    if let Some(reg) = among.into_iter().find_map(|value| type_of(value, schema)) {
-        return Transformed::yes(cast(expr, SqlType::Reg(reg)));
+    if let Some(ty) = common_type(&among, schema) {
+        return Transformed::yes(cast(expr, ty));
     }
     let is_cast_to_text = cast_type(&expr).is_some_and(SqlType::is_read_as_text);
     let Expr::ScalarFunction(mut call) = expr else { return Transformed::no(expr) };
@@ -95,8 +108,9 @@ fn with_notes(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let makes_text = is_cast_to_text || OF_TEXTS.contains(&call.func.name());
     let mut is_changed = false;
     for argument in call.args.iter_mut().filter(|_| makes_text) {
-        let Some(reg) = type_of(argument, schema) else { continue };
-        let value = cast(std::mem::take(argument), SqlType::Reg(reg));
+        // The text of an oid is the text of its number.
+        let Some(ty) = type_of(argument, schema).filter(|ty| !is_cast_to_text || *ty != SqlType::Oid) else { continue };
+        let value = cast(std::mem::take(argument), ty);
         *argument = if is_cast_to_text { value } else { cast(value, SqlType::Text) };
         is_changed = true;
     }

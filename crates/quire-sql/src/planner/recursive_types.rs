@@ -78,6 +78,9 @@ fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchem
     if is_marked || !matches!(value, Expr::Literal(..)) {
         check_column(query, column, &given)?;
     }
+    if let Some(ty) = other_object_id(query.static_term.schema().field(column), &given) {
+        return Ok(Some(cast_udf().call(vec![value, lit(ty.name())])));
+    }
     if let Some(ty) = other_text(query, column, &given)? {
         let text = cast_udf().call(vec![value, lit(ty.name())]);
         return Ok(Some(if text.get_type(schema)? == *wanted { text } else { cast(text, wanted.clone()) }));
@@ -92,6 +95,14 @@ fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchem
         None => return Ok(None),
     };
     Ok(Some(if number.get_type(schema)? == *wanted { number } else { cast(number, wanted.clone()) }))
+}
+
+/// The first term's type, if the terms' types differ and one is `oid`, a type like `regclass`, or an array of these. Such types differ from
+/// `bigint` only in their fields' metadata, which DataFusion does not convert.
+fn other_object_id(first: &Field, given: &Field) -> Option<SqlType> {
+    let is_object_id = |ty: SqlType| matches!(ty.element().unwrap_or(ty), SqlType::Oid | SqlType::Reg(_));
+    let (first, given) = (SqlType::of_field(first)?, SqlType::of_field(given)?);
+    (first != given && (is_object_id(first) || is_object_id(given))).then_some(first)
 }
 
 /// The first term's type, if the two are different types of texts, or of arrays of them: `name || '/'` is no `varchar`, as `name` is.

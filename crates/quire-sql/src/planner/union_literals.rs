@@ -51,12 +51,10 @@ fn types(node: &LogicalPlan) -> Vec<(usize, SqlType)> {
     let queries = queries_of(node);
     let is_read = |ty: &SqlType| {
         use SqlType as Ty;
-        matches!(
-            ty,
-            Ty::Array(_) | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Tid | Ty::Bool | Ty::Uuid | Ty::Reg(_)
-        ) || matches!(ty, Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Float4 | Ty::Float8 | Ty::Numeric { .. } | Ty::Exact(_))
+        matches!(ty, Ty::Array(_) | Ty::Inet | Ty::Cidr | Ty::Macaddr | Ty::Macaddr8 | Ty::Money | Ty::Tid | Ty::Bool | Ty::Uuid)
+            || matches!(ty, Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Float4 | Ty::Float8 | Ty::Numeric { .. } | Ty::Exact(_))
             || matches!(ty, Ty::Date | Ty::Time | Ty::Timetz | Ty::Timestamp | Ty::Timestamptz | Ty::Interval | Ty::Bytea)
-            || matches!(ty, Ty::Enum(_) | Ty::Composite(_))
+            || matches!(ty, Ty::Enum(_) | Ty::Composite(_) | Ty::Oid | Ty::Reg(_))
             || ty.range_over().is_some()
     };
     let column = |at: usize| {

@@ -145,7 +145,7 @@ fn rank(ty: &SqlType) -> u8 {
         SqlType::Float4 => 6,
         SqlType::Exact(_) => 5,
         SqlType::Numeric { .. } => 4,
-        SqlType::Timestamptz | SqlType::Int8 => 3,
+        SqlType::Timestamptz | SqlType::Int8 | SqlType::Oid => 3,
         SqlType::Timestamp | SqlType::Timetz | SqlType::Int4 | SqlType::Inet => 2,
         SqlType::Date | SqlType::Time | SqlType::Interval | SqlType::Bool | SqlType::Uuid | SqlType::Jsonb | SqlType::Int2 => 1,
         SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Citext | SqlType::Hstore => 1,

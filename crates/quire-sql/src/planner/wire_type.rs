@@ -1,10 +1,9 @@
 //! The PostgreSQL type of a result column.
 
 use arrow::datatypes::{DataType, Field};
-use quire_types::{FIELD_SQL_TYPE, SqlType};
+use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType};
 
 use crate::base::result::WireType;
-use crate::postgres::relations::FIELD_CATALOG_TYPE;
 
 /// The wire's type for a field of a plan.
 pub(crate) fn wire_type(field: &Field) -> WireType {

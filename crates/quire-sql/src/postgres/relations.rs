@@ -4,9 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
-
-/// Field metadata: the catalog's own type of a column, where Arrow's does not say it (`oid`, `name`, `char`, `int2vector`, …).
-pub(crate) const FIELD_CATALOG_TYPE: &str = "quire.catalog_type";
+use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType};
 
 /// A relation of `pg_catalog` or `information_schema`.
 pub(crate) struct Relation {
@@ -29,13 +27,17 @@ pub(crate) struct Column {
 impl Relation {
     pub(crate) fn arrow(&self) -> SchemaRef {
         let fields = self.columns.iter().map(|column| {
-            let field = Field::new(column.name, arrow_type(column.ty), true);
-            match column.ty {
-                "oid" | "name" | "char" | "int2vector" | "oidvector" | "regproc" => {
-                    field.with_metadata(HashMap::from([(FIELD_CATALOG_TYPE.to_string(), column.ty.to_string())]))
-                }
-                _ => field,
+            let mut metadata = HashMap::new();
+            if matches!(column.ty, "oid" | "name" | "char" | "int2vector" | "oidvector" | "regproc") {
+                metadata.insert(FIELD_CATALOG_TYPE.to_string(), column.ty.to_string());
             }
+            let sql_type = match column.ty {
+                "oid" => Some(SqlType::Oid),
+                "_oid" | "oidvector" => Some(SqlType::Oid.array()),
+                _ => None,
+            };
+            metadata.extend(sql_type.map(|ty| (FIELD_SQL_TYPE.to_string(), ty.name())));
+            Field::new(column.name, arrow_type(column.ty), true).with_metadata(metadata)
         });
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }

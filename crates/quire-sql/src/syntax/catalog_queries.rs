@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion_pg_catalog::sql::rules::{RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule};
-use quire_walk::{Visit, VisitMut};
+use quire_walk::{Visit, VisitMut, visit_expressions};
 
 use crate::postgres::relations;
 use crate::syntax::ast::{call, number};
@@ -158,7 +158,6 @@ impl VisitorMut for Catalogs {
                     return ControlFlow::Continue(());
                 }
                 let items = match name.as_str() {
-                    "generate_subscripts" => call("quire_subscripts", vec![args.remove(0)]),
                     "_pg_expandarray" => call("quire_expanded", vec![args.remove(0)]),
                     "pg_partition_ancestors" => call("quire_partition_ancestors", vec![args.remove(0)]),
                     _ => return ControlFlow::Continue(()),
@@ -256,7 +255,6 @@ fn function_as_table(factor: &TableFactor) -> Option<TableFactor> {
             let tables = call("quire_partition_ancestors", vec![array.clone()]);
             numbered_items(&[(&tables, named(0, "relid"))], &known_as, &named(1, "ordinality"))
         }
-        ("generate_subscripts", false) => Some(unnested(call("quire_subscripts", vec![array.clone()]), &known_as, given.first())),
         ("unnest", true) => {
             let items: Vec<_> = args.iter().enumerate().map(|(i, array)| (array, named(i, &known_as))).collect();
             numbered_items(&items, &known_as, &named(items.len(), "ordinality"))
@@ -367,7 +365,7 @@ fn without_rows(body: &mut SetExpr) {
             without_rows(left);
             without_rows(right);
         }
-        SetExpr::Select(select) if reads_nothing(select) => {
+        SetExpr::Select(select) if reads_nothing(select) && !has_parameter(select) => {
             let null = || Expr::Value(Value::Null.into());
             for (i, item) in select.projection.iter_mut().enumerate() {
                 let alias = match item {
@@ -384,6 +382,12 @@ fn without_rows(body: &mut SetExpr) {
         }
         _ => {}
     }
+}
+
+/// A parameter must stay in its statement: the client binds a value to it.
+fn has_parameter(select: &Select) -> bool {
+    let is_parameter = |expr: &Expr| matches!(expr, Expr::Value(value) if matches!(value.value, Value::Placeholder(_)));
+    visit_expressions(select, |expr| if is_parameter(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
 fn reads_nothing(select: &Select) -> bool {

@@ -40,7 +40,7 @@ enum Said {
 pub(crate) fn agree(values: &mut Values) {
     let columns = values.rows.iter().map(|row| row.len()).min().unwrap_or_default();
     for column in 0..columns {
-        if let Some(data_type) = of_floats(values, column) {
+        if let Some(data_type) = of_object_ids(values, column).or_else(|| of_floats(values, column)) {
             values.rows.iter_mut().for_each(|row| row[column] = cast(row[column].clone(), data_type.clone()));
             continue;
         }
@@ -211,6 +211,13 @@ fn would_be_rounded(values: &Values, column: usize) -> bool {
     let has_digits = |said: Said| matches!(said, Said::Noted(SqlType::Numeric { .. } | SqlType::Exact(_)));
     let is_number = |item: &Expr| of_item(item).0 != Said::Unknown && (is_quoted(item) || may_be_number(item));
     items().any(has_digits) && items().any(|said| said == Said::Quoted) && values.rows.iter().all(|row| is_number(&row[column]))
+}
+
+/// The type of a column in which an item is cast to `oid` and others are not: `(1::oid), (2)`.
+fn of_object_ids(values: &Values, column: usize) -> Option<DataType> {
+    let is_oid = |item: &Expr| of_item(item).1.is_some_and(|ty| sql_type(ty) == Ok(SqlType::Oid));
+    let oids = values.rows.iter().filter(|row| is_oid(&row[column])).count();
+    (oids > 0 && oids < values.rows.len()).then(|| ast_type(SqlType::Oid))
 }
 
 /// The type of a column in which other numbers stand beside floats: `(0.1::real), (0.2)`. The planner would make numerics of them.
