@@ -98,3 +98,27 @@ async fn default_privileges_are_those_of_one_database() -> Result<()> {
     quire.restart().await?;
     Ok(quire.connect().await?.batch_execute("DROP ROLE app").await?)
 }
+
+#[tokio::test]
+async fn a_database_keeps_the_locale_c() -> Result<()> {
+    const LOCALE: &str = "SELECT concat_ws(' ', datcollate, datctype, current_setting('lc_collate'), current_setting('lc_ctype')) \
+        FROM pg_database WHERE datname = current_database()";
+    let mut quire = Quire::builder().start().await?;
+    let first = quire.connect().await?;
+    for sql in [
+        "CREATE DATABASE plain LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0",
+        "CREATE DATABASE mixed LOCALE 'POSIX' LC_CTYPE 'C.UTF-8' TEMPLATE template0",
+        "CREATE DATABASE copied TEMPLATE plain",
+        "ALTER DATABASE plain RESET ALL",
+    ] {
+        first.batch_execute(sql).await?;
+    }
+    ensure!(one(&first, "SELECT count(*)::text FROM pg_db_role_setting").await? == "0");
+    quire.restart().await?;
+    for (database, locale) in
+        [("plain", "C C C C"), ("copied", "C C C C"), ("mixed", "C C.UTF-8 C C.UTF-8"), ("quire", "C.UTF-8 C.UTF-8 C.UTF-8 C.UTF-8")]
+    {
+        assert_eq!(one(&quire.connect_in(0, database).await?, LOCALE).await?, locale, "{database}");
+    }
+    Ok(())
+}

@@ -218,6 +218,8 @@ async fn start(
         peer: peer.to_string(),
         local: Some(local),
         encryption: encrypted.map(Encrypted::shown),
+        offers_tls: door.access.tls().is_some(),
+        connections_max: door.options.connections_max,
         keepalive: wire.keepalive,
         backend_pid: pid,
     };

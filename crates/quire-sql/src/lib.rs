@@ -30,7 +30,7 @@ mod session;
 pub use base::cancel::CancelHandle;
 pub use base::keepalive::Keepalive;
 pub use base::options::{Encryption, EngineOptions, Login, SessionOptions};
-pub use base::parameters::Parameter;
+pub use base::parameter::{Parameter, Support};
 pub use base::password;
 pub use base::result::{CopyOut, CopyPart, Notice, OutputColumn, ParamValue, Rows, WireType};
 pub use base::work::Work;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Arg, Command, CommandFactory, Subcommand};
-use quire_sql::Session;
+use quire_sql::{Session, Support};
 
 use crate::cli::Cli;
 
@@ -49,10 +49,20 @@ can also give them when they connect: `options='-c statement_timeout=5s'`. Times
 such as `my.name`, are kept and mean nothing to Quire.
 ";
 
-const IDLE_SETTINGS: &str = "\
-## Accepted without effect
+const OTHER_SETTINGS: &str = "
+## Other parameters of PostgreSQL
 
-Scripts for PostgreSQL set these. Any value but the default gives a notice that it makes no difference.";
+Every other parameter of PostgreSQL 15 can be read. Most show PostgreSQL's default and say nothing about Quire: `shared_buffers` and
+`autovacuum_naptime`, for example. Parameters that announce a feature show what Quire has: `wal_level` is `minimal`, `max_wal_senders` and
+`max_replication_slots` are 0, and the paths of PostgreSQL's files are empty.
+
+SET fails where it fails in PostgreSQL: with 55P02 for a parameter of the server, with 42501 for a parameter of superusers. A parameter that
+tunes PostgreSQL's planner, memory, vacuum, statistics or log is accepted **without effect**, such as `work_mem`, `enable_seqscan` or
+`log_statement`. Any value but the default gives a notice that it makes no difference. A commit always waits for a majority of the storage
+nodes, whatever `synchronous_commit` says, and `--memory-limit` bounds the memory of all queries.
+
+These parameters take only their default; any other value fails with 0A000:
+";
 
 pub(crate) fn run(what: &Generate) -> anyhow::Result<ExitCode> {
     let mut text = vec![];
@@ -130,28 +140,28 @@ fn meaning_of(flag: &Arg) -> String {
 }
 
 fn settings() -> String {
-    let (mut postgres, mut own, mut idle) = (vec![], vec![], vec![]);
+    let (mut postgres, mut own, mut default_only) = (vec![], vec![], vec![]);
     for parameter in Session::known_parameters() {
         let name = parameter.shown_name();
-        let of_quire = name.starts_with("quire.");
-        let part = if of_quire {
-            &mut own
-        } else if parameter.has_effect {
-            &mut postgres
-        } else {
-            &mut idle
+        let part = match parameter.support {
+            Support::Implemented if name.starts_with("quire.") => &mut own,
+            Support::Implemented => &mut postgres,
+            Support::DefaultOnly => {
+                default_only.push(code(name));
+                continue;
+            }
+            Support::Ignored => continue,
         };
         part.push([code(name), code(&parameter.shown_default()), cell(&parameter.values()), cell(parameter.about)]);
     }
-    let part = |text: &str, meaning, rows: Vec<_>| format!("\n{text}\n{}", table(["Name", "Default", "Values", meaning], rows));
+    let part = |text: &str, rows: Vec<_>| format!("\n{text}\n{}", table(["Name", "Default", "Values", "Meaning"], rows));
+    let default_only: Vec<String> = default_only.chunks(4).map(|names| names.join(", ")).collect();
     SETTINGS.to_string()
-        + &part("## Parameters of PostgreSQL", "Meaning", postgres)
-        + &part(
-            "## Parameters of Quire\n\nOptimizer rules that can be switched off, and sizes of the work. None changes an answer.",
-            "Meaning",
-            own,
-        )
-        + &part(IDLE_SETTINGS, "In PostgreSQL it", idle)
+        + &part("## Parameters of PostgreSQL", postgres)
+        + &part("## Parameters of Quire\n\nOptimizer rules that can be switched off, and sizes of the work. None changes an answer.", own)
+        + OTHER_SETTINGS
+        + &default_only.join(",\n")
+        + ".\n"
 }
 
 fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {

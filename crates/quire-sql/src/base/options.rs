@@ -113,6 +113,10 @@ pub struct SessionOptions {
     pub local: Option<SocketAddr>,
     /// `None` in clear.
     pub encryption: Option<Encryption>,
+    /// Whether the node offers TLS.
+    pub offers_tls: bool,
+    /// How many connections the node serves at once.
+    pub connections_max: usize,
     /// What the system has chosen for the client's socket.
     pub keepalive: Keepalive,
     /// The connection's process id as told to the client in BackendKeyData (`pg_backend_pid()`).

@@ -1,6 +1,7 @@
 //! A session's run-time parameters: SET, SHOW, RESET, and what of them is in force.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,12 +11,15 @@ use quire_functions::encodings::Encoding;
 use quire_functions::values::{BytesForm, Home, IntervalForm, Style};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
-use quire_types::Isolation;
+use quire_types::{DatabaseDef, Isolation};
 
 use crate::SqlError;
 use crate::base::as_of;
 use crate::base::keepalive::Keepalive;
-use crate::base::parameters::{Kind, Parameter, all, names_in, parameter, unknown};
+use crate::base::locale::Category;
+use crate::base::options::SessionOptions;
+use crate::base::parameter::{Context, Kind, Parameter, Support, names_in};
+use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
 use crate::base::result::Notice;
 use crate::base::time_zone;
 use crate::base::transaction_modes::Modes;
@@ -38,6 +42,8 @@ pub(crate) struct Settings {
     user: String,
     /// What the system has chosen for the client's socket.
     keepalive: Keepalive,
+    /// Values that describe the session's node and database, and that no statement changes.
+    fixed: Option<Arc<[(&'static str, String)]>>,
     /// Worked out when it is first asked for, and again after a parameter has changed.
     in_force: OnceLock<Arc<InForce>>,
 }
@@ -107,12 +113,12 @@ impl Settings {
             match name.as_str() {
                 "options" => {
                     for (name, value) in startup_options(value) {
-                        settings.set(&name, &value)?;
+                        settings.set_at_start(&name, &value)?;
                     }
                 }
                 "user" | "database" | "replication" => {}
                 name if name.starts_with("_pq_.") => {}
-                name => settings.set(name, value)?,
+                name => settings.set_at_start(name, value)?,
             }
         }
         settings.changed.clear();
@@ -120,9 +126,26 @@ impl Settings {
         Ok(settings)
     }
 
-    /// With what the system has chosen for the client's socket.
-    pub(crate) fn with_keepalive(self, keepalive: Keepalive) -> Settings {
-        Settings { keepalive, in_force: OnceLock::new(), ..self }
+    /// Like [`Settings::set`], but also for the parameters that can be set only when a connection starts.
+    fn set_at_start(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        match parameter(name).filter(|parameter| matches!(parameter.context, Context::Backend | Context::SuperuserBackend)) {
+            Some(parameter) => self.assign(parameter, value),
+            None => self.set(name, value),
+        }
+    }
+
+    /// With the values that describe a session's socket, node and database.
+    pub(crate) fn of_session(self, options: &SessionOptions, database: &DatabaseDef) -> Settings {
+        let on = if options.offers_tls { "on" } else { "off" };
+        let node = [("ssl", on.to_string()), ("max_connections", options.connections_max.to_string())];
+        let address = |at: &SocketAddr| [("listen_addresses", at.ip().to_canonical().to_string()), ("port", at.port().to_string())];
+        let locale = Category::ALL.map(|category| (category.name(), category.of(database).to_string()));
+        let fixed = node.into_iter().chain(options.local.iter().flat_map(address)).chain(locale).collect();
+        Settings { keepalive: options.keepalive, fixed: Some(fixed), in_force: OnceLock::new(), ..self }
+    }
+
+    fn fixed(&self, name: &str) -> Option<String> {
+        self.fixed.as_ref()?.iter().find(|(fixed, _)| *fixed == name).map(|(_, value)| value.clone())
     }
 
     /// The value, numbers in the parameter's unit.
@@ -133,7 +156,7 @@ impl Settings {
         let value = match parameter.name {
             "session_authorization" => Some(self.values.get(parameter.name).unwrap_or(&self.user).clone()),
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => Some(self.mode(parameter.name)),
-            name => self.values.get(name).cloned().or_else(|| self.keepalive.value(name)),
+            name => self.values.get(name).cloned().or_else(|| self.keepalive.value(name)).or_else(|| self.fixed(name)),
         };
         Ok(value.unwrap_or_else(|| parameter.default.to_string()))
     }
@@ -283,7 +306,7 @@ impl Settings {
 
     /// ROLLBACK: everything as it was, with a ParameterStatus for what differs.
     pub(crate) fn restore(&mut self, before: Settings) {
-        for parameter in all() {
+        for parameter in PARAMETERS.iter().filter(|parameter| parameter.reported) {
             if self.values.get(parameter.name) != before.values.get(parameter.name) {
                 self.note(parameter);
             }
@@ -300,6 +323,11 @@ impl Settings {
             self.custom.insert(name, value.to_string());
             return Ok(());
         };
+        parameter.check_changeable()?;
+        self.assign(parameter, value)
+    }
+
+    fn assign(&mut self, parameter: &'static Parameter, value: &str) -> Result<(), SqlError> {
         let mut value = parameter.check(value)?;
         if matches!(parameter.kind, Kind::DateStyle) {
             // What it does not name stays as it is.
@@ -314,7 +342,7 @@ impl Settings {
             // It is the transaction's: outside a block, of one that ends at once.
             return self.modes.as_mut().map_or(Ok(()), |modes| modes.set_by_function(parameter.name, &value));
         }
-        if !parameter.has_effect && value != parameter.default {
+        if parameter.support == Support::Ignored && value != parameter.default {
             self.tell_idle(parameter);
         }
         self.local.remove(parameter.name);
@@ -340,7 +368,7 @@ impl Settings {
 
     /// What RESET would make of it.
     pub(crate) fn reset_value(&self, parameter: &Parameter) -> String {
-        self.begun.get(parameter.name).cloned().unwrap_or_else(|| parameter.default.to_string())
+        self.begun.get(parameter.name).cloned().or_else(|| self.fixed(parameter.name)).unwrap_or_else(|| parameter.default.to_string())
     }
 
     /// RESET name, or everything for `None`: as it was when the session began.
@@ -348,7 +376,8 @@ impl Settings {
         let Some(name) = name else {
             // Who it is, RESET ALL leaves as it is.
             let set = self.values.keys().chain(self.begun.keys()).filter(|name| !IDENTITY.contains(name));
-            let set: Vec<&'static str> = set.copied().collect();
+            let set: Vec<&'static str> =
+                set.copied().filter(|name| parameter(name).is_some_and(|p| p.check_changeable().is_ok())).collect();
             for name in set {
                 self.reset(Some(name))?;
             }
@@ -356,10 +385,8 @@ impl Settings {
             return Ok(());
         };
         match parameter(name) {
-            Some(Parameter { kind: Kind::ReadOnly, name, .. }) => {
-                Err(SqlError::new("55P02", format!("parameter \"{name}\" cannot be changed")))
-            }
             Some(parameter) => {
+                parameter.check_changeable()?;
                 self.local.remove(parameter.name);
                 let value = self.begun.get(parameter.name).cloned();
                 self.put(parameter, value);
@@ -396,7 +423,7 @@ impl Settings {
 
     /// ParameterStatus messages for a new session.
     pub(crate) fn reported(&self) -> Vec<(String, String)> {
-        let reported = all().iter().filter(|p| p.reported);
+        let reported = PARAMETERS.iter().filter(|p| p.reported);
         reported.filter_map(|p| Some((p.shown_name().to_string(), self.get(p.name).ok()?))).collect()
     }
 

@@ -10,6 +10,7 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
 use crate::base::settings::Settings;
 use crate::ddl::roles::change;
@@ -38,6 +39,21 @@ fn connection_limit(value: &OptionValue) -> Result<Option<u32>, SqlError> {
     }
 }
 
+/// Gives a new database the locale that its options name, or else the locale of its template.
+fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, catalog: &Catalog) {
+    let option = |wanted: &str| {
+        let value = create.options.iter().find(|(option, _)| option == wanted).map(|(_, value)| value.text());
+        value.filter(|value| !value.eq_ignore_ascii_case("default"))
+    };
+    let template = option("template").and_then(|name| catalog.database_named(&name).cloned());
+    for category in Category::ALL {
+        let of_template = || template.as_ref().map(|template| category.of(template).to_string());
+        if let Some(locale) = option(category.name()).or_else(|| option("locale")).or_else(of_template) {
+            category.set(database, &locale);
+        }
+    }
+}
+
 impl StatementContext {
     pub(crate) fn create_database(&mut self, create: &CreateDatabase, transaction: &mut Transaction) -> Result<Response, SqlError> {
         const WHAT: &str = "CREATE DATABASE";
@@ -62,6 +78,7 @@ impl StatementContext {
                 other => self.check_option(other, value)?,
             }
         }
+        set_locale(&mut def, create, transaction.catalog());
         let access = &transaction.catalog().access;
         if !access.is_member(role, owner) {
             return Err(SqlError::new("42501", format!("must be member of role \"{}\"", access.name_of(owner))));
@@ -220,7 +237,12 @@ impl StatementContext {
                     }
                 }
             }
-            DatabaseAction::Setting(RoleSetting::ResetAll) => now.settings.clear(),
+            DatabaseAction::Setting(RoleSetting::ResetAll) => now.settings.retain(|(name, _)| locale::is_stored_name(name)),
+            DatabaseAction::Setting(RoleSetting::Reset(parameter) | RoleSetting::Set(parameter, _))
+                if locale::is_stored_name(parameter) =>
+            {
+                return Err(SqlError::new("55P02", format!("parameter \"{parameter}\" cannot be changed")));
+            }
             DatabaseAction::Setting(RoleSetting::Reset(parameter)) => now.settings.retain(|(name, _)| name != parameter),
             DatabaseAction::Setting(RoleSetting::Set(parameter, value)) => {
                 // What a session could not begin with is told now.

@@ -14,6 +14,7 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
+use crate::base::locale;
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::reg_casts::schema_oid;
 use crate::names::required_rights::secrets_refusal;
@@ -158,9 +159,14 @@ pub(super) fn members(catalog: &Catalog) -> Vec<Row> {
 
 /// `pg_db_role_setting`: what the sessions of a role, or in a database, begin with.
 pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
-    let row = |database, role, settings| Some(Row::from([("setdatabase", database), ("setrole", role), ("setconfig", config(settings)?)]));
+    let row = |database, role, settings: &[(String, String)]| {
+        Some(Row::from([("setdatabase", database), ("setrole", role), ("setconfig", config(settings)?)]))
+    };
     let roles = catalog.access.roles.values().filter_map(|role| row(oid(0), oid(role.id.0), &role.settings));
-    let databases = catalog.databases.values().filter_map(|database| row(oid(database_oid(database.id)), oid(0), &database.settings));
+    let databases = catalog.databases.values().filter_map(|database| {
+        let settings: Vec<(String, String)> = locale::other_settings(database).cloned().collect();
+        row(oid(database_oid(database.id)), oid(0), &settings)
+    });
     roles.chain(databases).collect()
 }
 

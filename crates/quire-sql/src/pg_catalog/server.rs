@@ -5,7 +5,9 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, SqlType, TEMPLATE_DATABASE, TableDef, ViewDef};
 
-use crate::base::parameters::{self, Parameter};
+use crate::base::locale::Category;
+use crate::base::parameter::{Kind, Parameter};
+use crate::base::parameters;
 use crate::base::result::WireType;
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
 use crate::pg_catalog::rows::{Row, int, oid, text, texts, truth};
@@ -27,8 +29,8 @@ pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
             ("encoding", int(6)),
             ("datlocprovider", text("c")),
             ("datistemplate", truth(database.id == TEMPLATE_DATABASE.0)),
-            ("datcollate", text("C.UTF-8")),
-            ("datctype", text("C.UTF-8")),
+            ("datcollate", text(Category::Collate.of(database))),
+            ("datctype", text(Category::Ctype.of(database))),
             ("datallowconn", truth(true)),
             ("datconnlimit", int(database.connection_limit.map_or(-1, |limit| limit as i32))),
             ("dattablespace", oid(1663)),
@@ -44,14 +46,14 @@ pub(super) fn settings(cell: &ScopeCell) -> Vec<Row> {
     let settings = cell.settings().lock();
     let row = |parameter: &Parameter| {
         let value = settings.get(parameter.name).unwrap_or_default();
-        let source = if value == parameter.default { "default" } else { "session" };
+        let source = if value == parameter.default || parameter.check_changeable().is_err() { "default" } else { "session" };
         let (min, max) = parameter.bounds().unzip();
-        Row::from([
+        let mut row = Row::from([
             ("name", text(parameter.shown_name())),
             ("setting", text(value)),
             ("unit", ScalarValue::Utf8(parameter.unit().map(str::to_string))),
             ("short_desc", text(parameter.description())),
-            ("context", text(if parameter.is_read_only() { "internal" } else { "user" })),
+            ("context", text(parameter.context.name())),
             ("vartype", text(parameter.vartype())),
             ("source", text(source)),
             ("min_val", ScalarValue::Utf8(min)),
@@ -59,9 +61,13 @@ pub(super) fn settings(cell: &ScopeCell) -> Vec<Row> {
             ("boot_val", text(parameter.default)),
             ("reset_val", text(settings.reset_value(parameter))),
             ("pending_restart", truth(false)),
-        ])
+        ]);
+        if let Kind::OneOf(words) = &parameter.kind {
+            row.insert("enumvals", texts(words.iter().map(|word| word.to_string())));
+        }
+        row
     };
-    parameters::all().iter().map(row).collect()
+    parameters::all().into_iter().map(row).collect()
 }
 
 /// Whether the session's role may see what another session does.

@@ -3,7 +3,7 @@
 use quire_types::IndexMethod;
 
 use crate::SqlError;
-use crate::base::parameters::truth;
+use crate::base::parameter::truth;
 
 /// What the parameters are set on.
 #[derive(Clone, Copy, Debug)]

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
+use crate::base::locale;
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, ParamValue, WireType};
 use crate::base::settings::{Settings, SharedSettings};
@@ -77,8 +78,9 @@ impl Session {
         // What ALTER DATABASE … SET says, ALTER ROLE … SET may say otherwise, and the client after both.
         let database = engine.database(&options.database)?;
         let of_role = options.login.iter().filter_map(|login| login.role.as_ref()).flat_map(|role| &role.settings);
-        let parameters: Vec<(String, String)> = database.settings.iter().chain(of_role).chain(&options.parameters).cloned().collect();
-        let settings = Settings::new(&options.user, &parameters)?.with_keepalive(options.keepalive);
+        let parameters: Vec<(String, String)> =
+            locale::other_settings(&database).chain(of_role).chain(&options.parameters).cloned().collect();
+        let settings = Settings::new(&options.user, &parameters)?.of_session(&options, &database);
         let settings: SharedSettings = Arc::new(Mutex::new(settings));
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());

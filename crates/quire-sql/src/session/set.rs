@@ -13,7 +13,8 @@ use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::keepalive::Keepalive;
-use crate::base::parameters::{self, Parameter, parameter};
+use crate::base::parameter::Parameter;
+use crate::base::parameters::{self, parameter};
 use crate::base::settings::IDENTITY;
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
@@ -97,7 +98,7 @@ impl Session {
     }
 
     /// The run-time parameters that there are, for the manual.
-    pub fn known_parameters() -> &'static [Parameter] {
+    pub fn known_parameters() -> Vec<&'static Parameter> {
         parameters::all()
     }
 

@@ -11,7 +11,8 @@ use quire_functions::quoted;
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::base::parameters::{Kind, Parameter, parameter};
+use crate::base::parameter::{Kind, Parameter};
+use crate::base::parameters::parameter;
 use crate::base::result::{OutputColumn, Rows, Run, WireType};
 use crate::dml::response::Response;
 use crate::session::connection::Session;

@@ -1,11 +1,12 @@
 //! Run-time parameters that not every role may set. SET and `set_config` refuse them at once.
 //!
-//! Each is checked again where it takes effect, because a value also comes from the startup message and from ALTER ROLE, and a right may
+//! A parameter that has an effect on rights or triggers is checked again where it takes effect, because a value also comes from the startup message and from ALTER ROLE, and a right may
 //! be revoked.
 
 use quire_types::Access;
 
 use crate::SqlError;
+use crate::base::parameter::Context;
 use crate::base::parameters::parameter;
 use crate::transaction::earlier_rights::{history_denied, reads_history};
 use crate::transaction::identity::Identity;
@@ -13,19 +14,19 @@ use crate::transaction::scope::ScopeCell;
 
 const ROLE: &str = "role";
 const SESSION_AUTHORIZATION: &str = "session_authorization";
-const REPLICATION_ROLE: &str = "session_replication_role";
 const AS_OF: &str = "quire.as_of";
 
 /// Whether [`ScopeCell::check_setting`] may refuse the parameter.
 pub(crate) fn is_restricted(name: &str) -> bool {
-    [ROLE, SESSION_AUTHORIZATION, REPLICATION_ROLE, AS_OF].iter().any(|restricted| name.eq_ignore_ascii_case(restricted))
+    parameter(name).is_some_and(|p| p.context == Context::Superuser || [ROLE, SESSION_AUTHORIZATION, AS_OF].contains(&p.name))
 }
 
 impl ScopeCell {
     /// 42501 unless the session may give the parameter this value.
     pub(crate) fn check_setting(&self, name: &str, value: &str, access: &Access) -> Result<(), SqlError> {
-        match parameter(name).map(|parameter| parameter.name) {
-            Some(name @ (ROLE | SESSION_AUTHORIZATION)) => {
+        let Some(parameter) = parameter(name) else { return Ok(()) };
+        match parameter.name {
+            name @ (ROLE | SESSION_AUTHORIZATION) => {
                 let mut tried = self.settings().lock().clone();
                 if name == SESSION_AUTHORIZATION {
                     tried.reset(Some(ROLE))?;
@@ -33,14 +34,14 @@ impl ScopeCell {
                 tried.set(name, value)?;
                 Identity::of(access, self.login(), tried.in_force()).map(drop)
             }
-            Some(REPLICATION_ROLE) => {
+            name if parameter.context == Context::Superuser => {
                 let acting = *self.acting.lock();
                 match access.is_superuser(acting.map_or_else(|| self.session_role(access), Ok)?) {
                     true => Ok(()),
-                    false => Err(SqlError::new("42501", format!("permission denied to set parameter \"{REPLICATION_ROLE}\""))),
+                    false => Err(SqlError::new("42501", format!("permission denied to set parameter \"{name}\""))),
                 }
             }
-            Some(AS_OF) if !value.trim().is_empty() && !reads_history(access, self.session_role(access)?) => Err(history_denied()),
+            AS_OF if !value.trim().is_empty() && !reads_history(access, self.session_role(access)?) => Err(history_denied()),
             _ => Ok(()),
         }
     }
