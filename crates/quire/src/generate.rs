@@ -158,7 +158,10 @@ fn settings() -> String {
     let default_only: Vec<String> = default_only.chunks(4).map(|names| names.join(", ")).collect();
     SETTINGS.to_string()
         + &part("## Parameters of PostgreSQL", postgres)
-        + &part("## Parameters of Quire\n\nOptimizer rules that can be switched off, and sizes of the work. None changes an answer.", own)
+        + &part(
+            "## Parameters of Quire\n\nBesides `quire.as_of` and `quire.ordered_sequences`, these switch optimizer rules off or size the work, and change no answer.",
+            own,
+        )
         + OTHER_SETTINGS
         + &default_only.join(",\n")
         + ".\n"

@@ -3,6 +3,7 @@
 use quire_functions::functions::SERVER_VERSION;
 
 use crate::SqlError;
+pub(crate) use crate::base::parameter::truth;
 use crate::base::parameter::{Context, INT_MAX, Kind, Parameter, Support, Unit};
 use crate::base::postgres_parameters;
 
@@ -98,6 +99,12 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     p("quire.magic_sets", "on", Kind::Bool, "Grouped subqueries compute only the keys that the outer query asks for."),
     p("quire.narrow_decimals", "on", Kind::Bool, "Numerics are calculated in 64 bits where they fit."),
     p("quire.ordered_grouping", "on", Kind::Bool, "Rows are grouped as they come if the table is stored in the key's order."),
+    p(
+        "quire.ordered_sequences",
+        "off",
+        Kind::Bool,
+        "Sequences with CACHE 1 give values in order across compute nodes, at a commit for each call.",
+    ),
     p("quire.semi_join_pushdown", "on", Kind::Bool, "IN and EXISTS filter a relation before it is joined."),
     p("quire.shared_subplans", "on", Kind::Bool, "A part that occurs twice in a query is computed once."),
     p("quire.tabulated_conditions", "on", Kind::Bool, "Scans remember the answers of joins' conditions."),

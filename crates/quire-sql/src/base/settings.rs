@@ -75,6 +75,8 @@ pub(crate) struct InForce {
     pub(crate) keeps_plans: bool,
     /// Off: a statement whose rows policies would choose fails.
     pub(crate) row_security: bool,
+    /// `quire.ordered_sequences`.
+    pub(crate) ordered_sequences: bool,
     /// SET SESSION AUTHORIZATION, when it has changed the session's user.
     pub(crate) session_authorization: Option<String>,
     /// SET ROLE, when there is one.
@@ -203,6 +205,7 @@ impl Settings {
                 encoding: Encoding::named(&self.get("client_encoding").unwrap_or_default()).filter(|e| !e.is_utf8()).map(Arc::new),
                 keeps_plans: self.get("plan_cache_mode").is_ok_and(|mode| mode != "force_custom_plan"),
                 row_security: self.get("row_security").is_ok_and(|v| v == "on"),
+                ordered_sequences: self.get("quire.ordered_sequences").is_ok_and(|value| value == "on"),
                 session_authorization: self.values.get("session_authorization").filter(|user| **user != self.user).cloned(),
                 role: self.role().map(str::to_string),
             })
