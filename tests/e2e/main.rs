@@ -29,6 +29,7 @@ mod index_scan;
 mod join_keys;
 mod keepalive;
 mod large_arrays;
+mod locking_clauses;
 mod long_statements;
 mod many_statements;
 mod members;

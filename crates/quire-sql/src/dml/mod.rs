@@ -23,6 +23,7 @@ pub(crate) mod index_keys;
 pub(crate) mod insert;
 pub(crate) mod inserted_parts;
 pub(crate) mod key_effects;
+mod locked_parts;
 pub(crate) mod merge;
 pub(crate) mod modifying_ctes;
 pub(crate) mod named_rows;

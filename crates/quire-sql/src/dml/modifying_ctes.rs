@@ -138,13 +138,19 @@ impl StatementContext {
     /// Makes a change. `with` are queries that it reads by name.
     pub(crate) async fn change(
         &mut self,
-        change: Statement,
-        with: Option<With>,
+        mut change: Statement,
+        mut with: Option<With>,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
+        let has_parts = match &change {
+            Statement::Update(_) | Statement::Delete(_) => self.shown_target(&change)?.is_some(),
+            Statement::Merge(merge) => self.merged_into(merge)?.shows_others(),
+            _ => false,
+        };
+        let _locked = if has_parts { Box::pin(self.run_locking_parts(&mut change, &mut with, transaction)).await? } else { vec![] };
         match change {
             Statement::Insert(insert) => Box::pin(self.insert(insert, with, transaction)).await,
-            Statement::Update(_) | Statement::Delete(_) if self.shown_target(&change)?.is_some() => {
+            Statement::Update(_) | Statement::Delete(_) if has_parts => {
                 let target = self.shown_target(&change)?.ok_or_else(|| SqlError::internal("a table has changed"))?;
                 Box::pin(self.change_parts(&change, &target, with, transaction)).await
             }
@@ -156,7 +162,7 @@ impl StatementContext {
                 let change = self.plan_delete(delete)?.with(with);
                 Box::pin(self.change_rows(change, transaction)).await
             }
-            Statement::Merge(merge) if self.merged_into(&merge)?.shows_others() => {
+            Statement::Merge(merge) if has_parts => {
                 let target = self.merged_into(&merge)?;
                 Box::pin(self.merge_parts(&merge, target, with, transaction)).await
             }
@@ -203,7 +209,7 @@ impl StatementContext {
     }
 
     /// The query that stands for a part that has run: its name gives what it returned.
-    fn reads_part(&self, rows: MemTable, returned: &mut Vec<EphemeralRelation>) -> Box<Query> {
+    pub(super) fn reads_part(&self, rows: MemTable, returned: &mut Vec<EphemeralRelation>) -> Box<Query> {
         let rows = self.cell.ephemeral.add(Arc::new(rows));
         let part = rows.named(Ident::with_quote('"', "part"));
         returned.push(rows);

@@ -5,8 +5,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use arrow::array::{ArrayRef, Int64Array, UInt32Array};
-use arrow::compute::take_record_batch;
+use arrow::array::{ArrayRef, BooleanArray, Int64Array, UInt32Array};
+use arrow::compute::{filter_record_batch, take_record_batch};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
@@ -32,11 +32,14 @@ use crate::syntax::ast::negated;
 use crate::syntax::column_names::name_columns;
 use crate::syntax::identifiers::fold;
 use crate::syntax::queries;
+use crate::syntax::tokens_locking::{Clause, RowLock};
 use crate::syntax::type_names::sql_type;
 use crate::syntax::user_calls::calls_function;
 use crate::table::lookup::{Found, Lookup, equal_rows};
 use crate::table::permits::Purpose;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::row_handles::locking_key;
+use crate::transaction::row_locks::FoundRows;
 use crate::values::{ColumnBuilder, Home, is_relative};
 
 /// `INSERT … VALUES` of more rows is looked at only to insert them.
@@ -115,10 +118,10 @@ impl<'a> NamedKey<'a> {
 }
 
 impl StatementContext {
-    /// A SELECT of plain columns of rows by a key; `None` when the statement is anything else.
+    /// A SELECT of plain columns of rows by a key, which may lock them; `None` when the statement is anything else.
     pub(crate) async fn select_row(&mut self, statement: &Statement) -> Result<Option<Response>, SqlError> {
         let Statement::Query(query) = statement else { return Ok(None) };
-        let Some(parts) = plain_select(query) else { return Ok(None) };
+        let Some(parts) = plain_or_locking_select(query) else { return Ok(None) };
         let path = self.search_path();
         let scope = self.cell.get();
         if scope.reads.is_some() {
@@ -132,11 +135,43 @@ impl StatementContext {
         let alias = parts.alias.unwrap_or_else(|| Ident::with_quote('"', &table.name));
         let Some(columns) = plain_columns(&parts.items, &table, &alias) else { return Ok(None) };
         let Some(wanted) = RowsByKey::named_by(&parts.selection, &table, &alias) else { return Ok(None) };
-        let found = self.find_rows(&table, &wanted, &columns).await?;
+        let clauses: Vec<Clause> = query.locks.iter().map(Clause::read).collect();
+        if !clauses.iter().all(|clause| clause.applies_to(Some(fold(&alias).as_str()))) {
+            return Ok(None);
+        }
+        let found = match clauses.iter().map(|clause| clause.lock).reduce(RowLock::and) {
+            Some(lock) => Box::pin(self.find_and_lock(&table, &wanted, &columns, lock)).await?,
+            None => self.find_rows(&table, &wanted, &columns).await?,
+        };
         let schema = Arc::new(table.arrow_schema().project(&columns).map_err(arrow_error)?);
         let names = name_columns(&mut statement.clone());
         let output = Arc::new(query::output_columns(&schema, &names));
         Ok(Some(self.found_response(found, schema, output)))
+    }
+
+    /// The rows by a key that a locking clause gets.
+    async fn find_and_lock(
+        &self,
+        table: &Arc<TableDef>,
+        wanted: &RowsByKey,
+        columns: &[usize],
+        lock: RowLock,
+    ) -> Result<Vec<Found>, SqlError> {
+        let (scope, key) = (self.cell.get(), locking_key(table)?);
+        let all: Vec<usize> = columns.iter().chain(key.iter().flat_map(|key| &key.positions)).copied().collect();
+        let (shown, of_key): (Vec<usize>, Vec<usize>) = (0..all.len()).partition(|at| *at < columns.len());
+        let mut locked = vec![];
+        for Found { ids, rows } in self.find_rows(table, wanted, &all).await? {
+            let keys = match &key {
+                Some(key) => Some((key, rows.project(&of_key).map_err(arrow_error)?)),
+                None => None,
+            };
+            let has = scope.lock_as_asked(&FoundRows { table, ids: &ids, keys }, lock, ids.len(), &self.engine.source).await?;
+            let ids = ids.iter().zip(&has).filter(|(_, has)| **has).map(|(id, _)| *id).collect();
+            let rows = filter_record_batch(&rows.project(&shown).map_err(arrow_error)?, &BooleanArray::from(has)).map_err(arrow_error)?;
+            locked.push(Found { ids, rows });
+        }
+        Ok(locked)
     }
 
     /// Rows that were found, as the result of a SELECT.
@@ -438,7 +473,12 @@ pub(crate) struct PlainSelect {
 static PLAIN_SELECT: LazyLock<Box<Query>> = LazyLock::new(|| queries::select(vec![], vec![queries::table(ObjectName(vec![]), None)], None));
 
 pub(crate) fn plain_select(query: &Query) -> Option<PlainSelect> {
+    plain_or_locking_select(query).filter(|_| query.locks.is_empty())
+}
+
+fn plain_or_locking_select(query: &Query) -> Option<PlainSelect> {
     let mut rest = query.clone();
+    rest.locks.clear();
     let SetExpr::Select(select) = rest.body.as_mut() else { return None };
     let items = std::mem::take(&mut select.projection);
     let selection = select.selection.take()?;

@@ -14,6 +14,7 @@ use quire_walk::{Visit, visit_expressions, visit_relations};
 
 use crate::SqlError;
 use crate::dml::returning::in_memory;
+use crate::planner::locking_clauses::has_locks;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, split};
@@ -59,16 +60,24 @@ impl StatementContext {
         if !readers.are_several(part) || !may_vary(part.query.as_ref(), &self.cell.get().catalog) {
             return Ok(None);
         }
-        let rows = queries::derived(part.query.clone(), Ident::with_quote('"', "part"), vec![]);
+        let planned = self.plan_part(part.query.clone(), with).await?;
+        self.rows_of_part(&planned, transaction).await.map(Some)
+    }
+
+    pub(super) async fn plan_part(&self, part: Box<Query>, with: Option<With>) -> Result<query::Query, SqlError> {
+        let rows = queries::derived(part, Ident::with_quote('"', "part"), vec![]);
         let mut query = queries::select(vec![queries::all_columns()], vec![rows], None);
         query.with = with;
-        let planned = query::plan(&self.context, Statement::Query(query)).await?;
-        let (_, rows) = self.start(&planned, transaction).await?;
-        in_memory(&planned, rows, &self.engine.held_rows).await.map(Some)
+        query::plan(&self.context, Statement::Query(query)).await
+    }
+
+    pub(super) async fn rows_of_part(&mut self, planned: &query::Query, transaction: &mut Transaction) -> Result<MemTable, SqlError> {
+        let (_, rows) = self.start(planned, transaction).await?;
+        in_memory(planned, rows, &self.engine.held_rows).await
     }
 }
 
-/// Whether a query calls what differs from call to call, itself or in the text of a view.
+/// Whether a query locks rows or calls what differs from call to call, itself or in the text of a view.
 fn may_vary(query: &impl Visit, catalog: &Catalog) -> bool {
     let calls = |expr: &Expr| match expr {
         Expr::Function(call) if call.name.0.last().and_then(|name| name.as_ident()).is_some_and(|name| is_varying(&fold(name))) => {
@@ -82,5 +91,5 @@ fn may_vary(query: &impl Visit, catalog: &Catalog) -> bool {
         let text = view.and_then(|view| parse(&view.sql).ok()).unwrap_or_default();
         if text.iter().any(|statement| may_vary(statement, catalog)) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    visit_expressions(query, calls).is_break() || visit_relations(query, of_view).is_break()
+    has_locks(query) || visit_expressions(query, calls).is_break() || visit_relations(query, of_view).is_break()
 }

@@ -4,9 +4,10 @@
 //! user can name such a schema ([`crate::syntax::identifiers::split`]).
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use quire_types::{PolicyCommand, RoleId, TableId};
+use quire_types::{LockMode, PolicyCommand, RoleId, TableId};
 
 use crate::base::builtin::DATABASE;
+use crate::syntax::tokens_locking::{LockWait, RowLock};
 
 /// Before all of them.
 const PREFIX: &str = "quire:";
@@ -21,8 +22,8 @@ pub(crate) enum PlannerSchema {
     /// Its tables with their row ids, and with the rows that policies leave for these commands; perhaps their own alone, or with the system
     /// columns, too.
     RowIds { schema: String, only: bool, system: bool, commands: Vec<PolicyCommand> },
-    /// Likewise for a locking clause, by whose number the column is called.
-    Locked { schema: String, system: bool, lock: u64 },
+    /// The tables and views of a user's schema, or of another of these, for a query that locks their rows.
+    Locked { schema: String, lock: RowLock },
     /// Rows of the statement itself, by number ([`crate::transaction::ephemeral_relations`]).
     Ephemeral,
     /// A view through which a statement changes rows of `base`: see [`crate::planner::changed_views`].
@@ -66,7 +67,6 @@ impl PlannerSchema {
         Some(match self {
             PlannerSchema::Shown { schema, only, .. } => PlannerSchema::Shown { schema, only, system: true },
             PlannerSchema::RowIds { schema, only, commands, .. } => PlannerSchema::RowIds { schema, only, system: true, commands },
-            PlannerSchema::Locked { schema, lock, .. } => PlannerSchema::Locked { schema, system: true, lock },
             _ => return None,
         })
     }
@@ -79,7 +79,7 @@ impl PlannerSchema {
             PlannerSchema::RowIds { schema, only, system, commands } => {
                 format!("{PREFIX}row_ids:{}{}{}:{schema}", flag(only), flag(system), letters(commands))
             }
-            PlannerSchema::Locked { schema, system, lock } => format!("{PREFIX}locked:{}{lock}:{schema}", flag(system)),
+            PlannerSchema::Locked { schema, lock } => format!("{PREFIX}locked:{}:{}:{schema}", lock.mode as u8, lock.wait as u8),
             PlannerSchema::Ephemeral => format!("{PREFIX}ephemeral:"),
             PlannerSchema::Changed { view, base, rows } => {
                 let rows = match rows {
@@ -113,9 +113,13 @@ impl PlannerSchema {
                 PlannerSchema::RowIds { schema: own(schema), only: flags.starts_with('1'), system: flags.ends_with('1'), commands }
             }
             "locked" => {
-                let (said, schema) = rest.split_once(':')?;
-                let (system, lock) = said.split_at_checked(1)?;
-                PlannerSchema::Locked { schema: own(schema), system: system == "1", lock: lock.parse().ok()? }
+                let (mode, rest) = rest.split_once(':')?;
+                let (wait, schema) = rest.split_once(':')?;
+                let mode = LockMode::ALL.into_iter().find(|known| mode.parse::<u8>() == Ok(*known as u8))?;
+                let wait = [LockWait::Wait, LockWait::SkipLocked, LockWait::NoWait]
+                    .into_iter()
+                    .find(|known| wait.parse::<u8>() == Ok(*known as u8))?;
+                PlannerSchema::Locked { schema: own(schema), lock: RowLock { mode, wait } }
             }
             "ephemeral" => PlannerSchema::Ephemeral,
             "changed" => {
@@ -174,9 +178,9 @@ fn command(wanted: char) -> Option<PolicyCommand> {
 
 #[cfg(test)]
 mod tests {
-    use quire_types::{PolicyCommand, RoleId, TableId};
+    use quire_types::{LockMode, PolicyCommand, RoleId, TableId};
 
-    use super::{PlannerSchema, ViewRows, Within};
+    use super::{LockWait, PlannerSchema, RowLock, ViewRows, Within};
 
     #[test]
     fn a_name_says_what_it_was_made_of() {
@@ -193,7 +197,7 @@ mod tests {
                 commands: vec![PolicyCommand::Select, PolicyCommand::Update],
             },
             PlannerSchema::RowIds { schema: schema.clone(), only: false, system: true, commands: vec![] },
-            PlannerSchema::Locked { schema, system: true, lock: 3 },
+            PlannerSchema::Locked { schema, lock: RowLock { mode: LockMode::ForKeyShare, wait: LockWait::SkipLocked } },
             PlannerSchema::Ephemeral,
             PlannerSchema::Changed { view: TableId(1), base: TableId(2), rows: ViewRows::Written(5) },
             PlannerSchema::Changed { view: TableId(1), base: TableId(2), rows: ViewRows::Found(vec![PolicyCommand::Select]) },

@@ -487,7 +487,7 @@ const SESSION_CALLS: [(&str, &str); 2] = [("quire_current_user()", "current_user
 
 /// A text whose names are resolved, as the user wrote it.
 pub(super) fn as_written(sql: &str) -> String {
-    let sql = sql.replace(&format!("\"{VARIADIC_MARK}\" =>"), "VARIADIC");
+    let sql = crate::syntax::tokens_locking::unmarked(sql).replace(&format!("\"{VARIADIC_MARK}\" =>"), "VARIADIC");
     SESSION_CALLS.iter().fold(sql, |sql, (call, written)| sql.replace(call, &written.to_uppercase()))
 }
 

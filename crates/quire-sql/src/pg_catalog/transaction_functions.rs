@@ -19,8 +19,8 @@ use quire_types::{RowId, TableId, TxnId};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::pg_catalog::udf::{of_session, text_of, truths, wrong_argument};
+use crate::planner::lock_rows;
 use crate::syntax::current_of::CURRENT_OF;
-use crate::transaction::clause_marks;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
@@ -28,9 +28,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: 
         Ok(Arc::new(StringArray::from(vec![shown(cell.get().txn_id); rows])))
     });
     context.register_udf(id);
-    context.register_udf(of_session(clause_marks::FUNCTION, DataType::Boolean, cell, |cell, args, rows| {
-        clause_marks::take(&cell.locks, args, rows)
-    }));
+    context.register_udf(lock_rows::mark());
     context.register_udf(of_session(CURRENT_OF, DataType::Boolean, cell, current_of));
     let signature = Signature::string(1, Volatility::Volatile);
     let status = TransactionStatus { client: client.clone(), cell: cell.clone(), signature };
@@ -47,11 +45,11 @@ fn current_of(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     let table = TableId(tables.as_primitive::<Int64Type>().value(0) as u32);
     let names = text_of(names)?;
     let current = row_under(cell, names.as_string::<i32>().value(0), table)?;
-    Ok(truths(ids.as_primitive::<Int64Type>().values().iter().map(|id| *id == current).collect()))
+    Ok(truths(ids.as_primitive::<Int64Type>().values().iter().map(|id| Some(*id as u64) == current).collect()))
 }
 
 /// The row of a table on which a cursor stands.
-fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<i64, SqlError> {
+fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u64>, SqlError> {
     let listed = cell.listed.cursors.lock();
     let found = listed.get(cursor).ok_or_else(|| SqlError::new("34000", format!("cursor \"{cursor}\" does not exist")))?;
     let Some(place) = &found.place else {
@@ -59,21 +57,24 @@ fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<i64, SqlE
     };
     let scope = cell.get();
     let called = scope.catalog.tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
-    let of_table: Vec<usize> = (0..place.tables.len()).filter(|at| place.tables[*at] == Some(table)).collect();
+    let rows = place.rows.lock().clone();
+    let of_table: Vec<u64> = rows.iter().filter(|(of, _)| *of == table).map(|(_, id)| *id).collect();
     let wrong = |what: &str| Err(SqlError::new("24000", format!("cursor \"{cursor}\" {what} to table \"{called}\"")));
-    let at = match of_table.as_slice() {
-        [at] => *at,
+    let root = |id: &TableId| scope.catalog.tables.get(id).map(|table| scope.catalog.ancestors(table).last().map_or(*id, |top| top.id));
+    let id = match of_table.as_slice() {
+        [id] => *id,
+        [] if rows.is_empty() => return Err(SqlError::new("24000", format!("cursor \"{cursor}\" is not positioned on a row"))),
+        // The cursor stands on a row of another partition.
+        [] if rows.iter().any(|(of, _)| root(of) == root(&table)) => return Ok(None),
         [] => return wrong("does not have a FOR UPDATE/SHARE reference"),
         _ => return wrong("has multiple FOR UPDATE/SHARE references"),
     };
-    let not_there = || SqlError::new("24000", format!("cursor \"{cursor}\" is not positioned on a row"));
-    let id = *place.ids.lock().get(at).ok_or_else(not_there)?;
     // Its new version is another row, and rows that the transaction has just written have no lasting ids.
-    if id as u64 >= OWN_BATCH_ROWS || scope.own.get(&table).is_some_and(|own| own.deleted.contains(RowId(id as u64))) {
+    if id >= OWN_BATCH_ROWS || scope.own.get(&table).is_some_and(|own| own.deleted.contains(RowId(id))) {
         let what = format!("WHERE CURRENT OF a row of \"{called}\" that the transaction itself has written or changed");
         return Err(SqlError::unsupported(what).with_hint("Name the row by its key."));
     }
-    Ok(id)
+    Ok(Some(id))
 }
 
 /// An id as text: 32 hexadecimal digits.

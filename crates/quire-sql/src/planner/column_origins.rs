@@ -203,9 +203,9 @@ fn passed_on(plan: &LogicalPlan, column: usize) -> Option<(&LogicalPlan, usize)>
     }
 }
 
-/// Whether a node is there only to keep rules of the optimizer from going through it.
+/// Whether a node of our own gives the columns of its input as they are.
 fn is_fence(node: &LogicalPlan) -> bool {
-    quire_optimizer::is_guard(node) || quire_optimizer::is_once(node)
+    quire_optimizer::is_guard(node) || quire_optimizer::is_once(node) || crate::planner::lock_rows::locks_rows(node)
 }
 
 /// The side of a join that a column is of, and its place there.

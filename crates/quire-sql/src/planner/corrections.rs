@@ -6,14 +6,14 @@ use datafusion::logical_expr::LogicalPlan;
 use crate::planner::per_row_subqueries::{self, State};
 use crate::planner::{
     aggregates_in_order, computed_limits, correlated_columns, deep_laterals, determined_keys, exists_as_value, fenced_subqueries,
-    in_subqueries, intersect_except_all, outer_values, repeated_keys, scalar_subqueries, set_operations, sorted_items, sorted_subqueries,
-    sought_constants, subqueries_below, ties, ungrouped_columns, unneeded_sorts, untyped_literals, volatile_operands, volatile_values,
-    windows_in_order,
+    in_subqueries, intersect_except_all, lock_placement, outer_values, repeated_keys, scalar_subqueries, set_operations, sorted_items,
+    sorted_subqueries, sought_constants, subqueries_below, ties, ungrouped_columns, unneeded_sorts, untyped_literals, volatile_operands,
+    volatile_values, windows_in_order,
 };
 
 /// The plan with all of them. A part that is to run for each row goes into a call, where no later one finds it: it gets those first.
 pub(super) fn corrected(plan: LogicalPlan, session: &State) -> Result<LogicalPlan> {
-    let plan = determined_keys::apply(plan).and_then(outer_values::apply)?;
+    let plan = lock_placement::apply(plan).and_then(determined_keys::apply).and_then(outer_values::apply)?;
     ungrouped_columns::check(&plan)?;
     let below = |plan| subqueries_below::apply(plan, session, &last);
     ties::apply(plan)

@@ -22,6 +22,7 @@ use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::exact_operands::operator;
+use crate::planner::lock_rows::locks_rows;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::operands::operand_field;
 use crate::planner::type_coercion::CHOOSING;
@@ -93,7 +94,7 @@ fn writes_out(call: &ScalarFunction) -> bool {
 /// The plan with all digits in the numerics that it gives.
 fn of_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
     match plan {
-        _ if matches!(plan, LogicalPlan::Sort(_) | LogicalPlan::Limit(_)) || is_guard(&plan) => {
+        _ if matches!(plan, LogicalPlan::Sort(_) | LogicalPlan::Limit(_)) || is_guard(&plan) || locks_rows(&plan) => {
             plan.map_children(|input| of_columns(input).map(Transformed::yes)).map(|plan| plan.data)
         }
         LogicalPlan::SubqueryAlias(SubqueryAlias { input, alias, .. }) => {

@@ -9,9 +9,9 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue, TableReference};
 use datafusion::datasource::{ViewTable, provider_as_source};
-use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Union};
+use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Union, lit, when};
 use quire_functions::functions::sql_error;
-use quire_scan::row_id_field;
+use quire_scan::{OWN_SEGMENT_ROWS, row_id_field};
 use quire_types::{Catalog, ROW_ID_FIELD, SqlType, TableDef, TableId};
 
 use crate::SqlError;
@@ -22,8 +22,19 @@ use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
 use crate::table::permits::Purpose;
 use crate::table::row_places;
-use crate::transaction::clause_marks::id_among;
 use crate::transaction::scope::ScopeCell;
+
+/// Where a table shows rows of others, ids say in these bits which one has the row: by its place among [`Catalog::with_rows`].
+const PLACE_BITS: u32 = 44;
+
+/// The ids of a table's rows among those that are shown with them. The transaction's own keep theirs, which nobody asks for.
+fn id_among(id: Expr, place: usize) -> Result<Expr> {
+    if place == 0 {
+        return Ok(id);
+    }
+    let moved = id.clone() + lit((place as i64) << PLACE_BITS);
+    when(id.clone().lt(lit(OWN_SEGMENT_ROWS as i64)), moved).otherwise(id)
+}
 
 /// A column of what is shown: its name in the table, and the one that it is to have.
 pub(crate) type ShownColumn = (String, String);

@@ -1,25 +1,23 @@
-//! FOR UPDATE and FOR SHARE in a statement: the tables that they lock are read with their row ids.
+//! Locking clauses in a syntax tree, in a form that survives DataFusion's planner, which ignores them.
+//!
+//! Each table or view that a clause applies to is named by a [`PlannerSchema::Locked`], and the query gets a [mark](MARK) in its OFFSET. A
+//! subquery or a view in FROM inherits the clause. Its rows are locked by the query around it, unless it has a limit or a clause of its own.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    ExceptSelectItem, Expr, GroupByExpr, Ident, Join, JoinOperator, LockClause, LockType, Query, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor, TableWithJoins, Visitor, VisitorMut, WildcardAdditionalOptions,
+    Expr, GroupByExpr, Ident, Join, JoinOperator, LimitClause, ObjectName, Offset, OffsetRows, Query, Select, SetExpr, Statement,
+    TableAlias, TableFactor, TableWithJoins, Value, Visitor, VisitorMut,
 };
-use quire_types::TableDef;
 use quire_walk::{Visit, VisitMut};
 
 use crate::SqlError;
 use crate::names::planner_schema::PlannerSchema;
-use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::{self, call};
-use crate::syntax::expressions::both;
-use crate::syntax::identifiers::{fold, missing_relation, split};
-use crate::syntax::queries;
-use crate::transaction::clause_marks::{COLUMN, FUNCTION, Lock};
-use crate::transaction::state::Transaction;
+use crate::planner::lock_rows::MARK;
+use crate::planner::system_columns::called;
+use crate::syntax::ast::{call, number};
+use crate::syntax::identifiers::{fold, split};
+use crate::syntax::tokens_locking::{Clause, LockWait, RowLock};
 
 /// The statement without its locking clauses, for learning its shape.
 pub(crate) fn without_locks(statement: &mut Statement) {
@@ -35,7 +33,7 @@ pub(crate) fn without_locks(statement: &mut Statement) {
     let _: ControlFlow<()> = statement.visit(&mut Remover);
 }
 
-pub(crate) fn has_locks(statement: &Statement) -> bool {
+pub(crate) fn has_locks(tree: &impl Visit) -> bool {
     struct Finder;
     impl Visitor for Finder {
         type Break = ();
@@ -44,122 +42,120 @@ pub(crate) fn has_locks(statement: &Statement) -> bool {
             if query.locks.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         }
     }
-    statement.visit(&mut Finder).is_break()
+    tree.visit(&mut Finder).is_break()
 }
 
-impl StatementContext {
-    /// Puts the locking clauses of a statement into effect. The locks of the statement's own query, if it is one, are those of its last columns.
-    pub(crate) fn take_locks(&self, statement: &mut Statement, transaction: &mut Transaction) -> Result<Vec<Arc<Lock>>, SqlError> {
-        // What a view locks it would lock wherever it is read: that is refused where it is planned.
-        if matches!(statement, Statement::CreateView(_)) || !has_locks(statement) {
-            return Ok(vec![]);
-        }
-        transaction.check_writable("SELECT FOR UPDATE")?;
-        let mut locker = Locker { session: self, transaction, wrapped: vec![] };
-        let own = match &mut *statement {
-            Statement::Query(query) => Some(query),
-            Statement::Declare { stmts } => stmts.first_mut().and_then(|declare| declare.for_query.as_mut()),
-            _ => None,
-        };
-        let own = own.map(|query| locker.lock(query)).transpose()?.unwrap_or_default();
-        match statement.visit(&mut locker) {
-            ControlFlow::Continue(()) => Ok(own.into_iter().map(|(_, lock)| lock).collect()),
-            ControlFlow::Break(error) => Err(*error),
-        }
-    }
-
-    fn is_aggregate(&self, name: &str) -> bool {
-        self.context.state_ref().read().aggregate_functions().contains_key(name)
+/// Has the query of a view inherit a clause.
+pub(crate) fn push_into(statement: &mut Statement, lock: Option<RowLock>) {
+    if let Statement::Query(query) = statement {
+        query.locks.extend(lock.map(RowLock::inherited));
     }
 }
 
-/// Gives locked tables their row ids.
-pub(crate) struct Locker<'a> {
-    session: &'a StatementContext,
-    transaction: &'a mut Transaction,
-    /// For each query under way, the numbers of its locks.
-    wrapped: Vec<Vec<u64>>,
-}
-
-impl VisitorMut for Locker<'_> {
-    type Break = Box<SqlError>;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
-        match self.lock(query) {
-            Ok(locks) => {
-                self.wrapped.push(locks.into_iter().map(|(number, _)| number).collect());
-                ControlFlow::Continue(())
-            }
-            Err(error) => ControlFlow::Break(Box::new(error)),
-        }
-    }
-
-    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
-        let numbers = self.wrapped.pop().unwrap_or_default();
-        if !numbers.is_empty() {
-            wrap(query, &numbers);
-        }
-        ControlFlow::Continue(())
+/// Gives a locking query without a limit one, for a caller that reads no more rows.
+pub(crate) fn limit_locked_rows(statement: &mut Statement, rows: usize) {
+    if let Statement::Query(query) = statement
+        && !query.locks.is_empty()
+        && query.fetch.is_none()
+        && let LimitClause::LimitOffset { limit, .. } = query.limit_clause.get_or_insert_with(no_limit)
+    {
+        limit.get_or_insert_with(|| number(i64::try_from(rows).unwrap_or(i64::MAX)));
     }
 }
 
-/// A table in a query's FROM.
-pub(crate) struct Locked<'a> {
+fn no_limit() -> LimitClause {
+    LimitClause::LimitOffset { limit: None, offset: None, limit_by: vec![] }
+}
+
+/// Has a cursor's query give the handles of the rows that it locks, as its last columns.
+pub(crate) fn keep_handles(query: &mut Query) {
+    if !query.locks.is_empty() && query.body.as_select().is_some() {
+        mark(query, true);
+    }
+}
+
+/// Replaces the locking clauses of a statement whose names are resolved. Gives the relations that they apply to, by their former names.
+pub(crate) fn rewrite(statement: &mut Statement, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Vec<(ObjectName, RowLock)>, SqlError> {
+    let mut rewriter = Rewriter { is_aggregate, locked: vec![] };
+    match statement.visit(&mut rewriter) {
+        ControlFlow::Continue(()) => Ok(rewriter.locked),
+        ControlFlow::Break(error) => Err(error),
+    }
+}
+
+fn mark(query: &mut Query, keeps_handles: bool) {
+    let LimitClause::LimitOffset { offset, .. } = query.limit_clause.get_or_insert_with(no_limit) else { return };
+    if !matches!(offset, Some(Offset { value: Expr::Function(call), .. }) if call.name.to_string() == MARK) {
+        let arguments = std::iter::once(Expr::Value(Value::Boolean(keeps_handles).into())).chain(offset.take().map(|offset| offset.value));
+        *offset = Some(Offset { value: call(MARK, arguments.collect()), rows: OffsetRows::None });
+    }
+}
+
+struct Rewriter<'a> {
+    is_aggregate: &'a dyn Fn(&str) -> bool,
+    locked: Vec<(ObjectName, RowLock)>,
+}
+
+impl VisitorMut for Rewriter<'_> {
+    type Break = SqlError;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
+        self.query(query).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    }
+}
+
+/// An item of a query's FROM.
+struct FromItem<'a> {
     factor: &'a mut TableFactor,
     /// On a side of an outer join that may have no row.
     nullable: bool,
 }
 
-impl Locker<'_> {
-    /// Takes a query's locking clauses off it; the row ids are then its last columns.
-    fn lock(&mut self, query: &mut Query) -> Result<Vec<(u64, Arc<Lock>)>, SqlError> {
-        let clauses = std::mem::take(&mut query.locks);
-        let Some(first) = clauses.first() else { return Ok(vec![]) };
-        let refuse = |what: &str| Err(SqlError::new("0A000", format!("FOR {} {what}", first.lock_type)));
+impl Rewriter<'_> {
+    fn query(&mut self, query: &mut Query) -> Result<(), SqlError> {
+        let written = std::mem::take(&mut query.locks);
+        let clauses: Vec<Clause> = written.iter().map(Clause::read).collect();
+        let Some(first) = clauses.first() else { return Ok(()) };
+        let refuse = |what: &str| Err(SqlError::new("0A000", format!("FOR {} {what}", first.lock.strength())));
+        if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties)
+            && clauses.iter().any(|clause| clause.lock.wait == LockWait::SkipLocked)
+        {
+            return Err(SqlError::syntax("SKIP LOCKED and WITH TIES options cannot be used together"));
+        }
+        let are_inherited = clauses.iter().all(|clause| clause.is_inherited);
         let select = match query.body.as_mut() {
             SetExpr::Select(select) => select,
             SetExpr::Query(inner) => {
-                inner.locks.extend(clauses);
-                return Ok(vec![]);
+                inner.locks.extend(written);
+                return Ok(());
             }
+            SetExpr::Values(_) if are_inherited => return Ok(()),
             SetExpr::Values(_) => return refuse("cannot be applied to VALUES"),
             _ => return refuse("is not allowed with UNION/INTERSECT/EXCEPT"),
         };
         if let Some(what) = self.many_rows_in_one(select) {
             return refuse(&format!("is not allowed with {what}"));
         }
-        let mut factors = vec![];
-        select.from.iter_mut().for_each(|from| tables_of(from, false, &mut factors));
-        let mut found: BTreeSet<usize> = BTreeSet::new();
-        let mut added = vec![];
-        for (at, Locked { factor, nullable }) in factors.into_iter().enumerate() {
-            let name = exposed_name(factor);
-            let named = |clause: &LockClause| clause.of.as_ref().map(|of| split(of).ok().map(|(_, name)| name));
-            let ours: Vec<(usize, &LockClause)> =
-                clauses.iter().enumerate().filter(|(_, clause)| named(clause).is_none_or(|of| of == name)).collect();
-            found.extend(ours.iter().map(|(i, _)| *i));
-            let Some((_, clause)) = ours.iter().find(|(_, clause)| clause.lock_type == LockType::Update).or(ours.first()) else { continue };
-            if let Some(lock) = self.lock_factor(factor, nullable, clause)? {
-                added.push((at, name, lock));
+        let (mut items, mut names) = (vec![], Vec::<String>::new());
+        select.from.iter_mut().for_each(|from| add_items(from, false, &mut items));
+        for item in items {
+            let name = called(item.factor).map(fold);
+            let own = || clauses.iter().filter(|clause| clause.applies_to(name.as_deref()));
+            if let Some(lock) = own().map(|clause| clause.lock).reduce(RowLock::and) {
+                self.item(item, lock, own().any(|clause| clause.of.is_some()))?;
             }
+            names.extend(name);
         }
-        for (i, clause) in clauses.iter().enumerate() {
-            if let (Some(of), false) = (&clause.of, found.contains(&i)) {
-                let shown = split(of)?.1;
-                let message = format!("relation \"{shown}\" in FOR {} clause not found in FROM clause", clause.lock_type);
+        for Clause { lock, of, .. } in &clauses {
+            if let Some(name) = of.as_ref().filter(|name| !names.contains(*name)) {
+                let message = format!("relation \"{name}\" in FOR {} clause not found in FROM clause", lock.strength());
                 return Err(SqlError::new("42P01", message));
             }
         }
-        for item in &mut select.projection {
-            hide(item, &added);
+        if !are_inherited || query.limit_clause.is_some() || query.fetch.is_some() {
+            mark(query, false);
         }
-        for (_, name, (number, _)) in &added {
-            let column = Ident::with_quote('"', format!("{COLUMN}{number}"));
-            let table = name.clone().map(|name| Ident::with_quote('"', name));
-            let expr = Expr::CompoundIdentifier(table.into_iter().chain([column.clone()]).collect());
-            select.projection.push(SelectItem::ExprWithAlias { expr, alias: column });
-        }
-        Ok(added.into_iter().map(|(_, _, lock)| lock).collect())
+        Ok(())
     }
 
     /// What a query has that makes one row of several.
@@ -168,7 +164,7 @@ impl Locker<'_> {
             GroupByExpr::Expressions(expressions, modifiers) => !expressions.is_empty() || !modifiers.is_empty(),
             GroupByExpr::All(_) => true,
         };
-        let mut calls = Calls { session: self.session, depth: 0, aggregate: false, window: false };
+        let mut calls = Calls { is_aggregate: self.is_aggregate, depth: 0, aggregate: false, window: false };
         for item in &select.projection {
             let _: ControlFlow<()> = item.visit(&mut calls);
         }
@@ -183,57 +179,36 @@ impl Locker<'_> {
         .find_map(|(has, what)| has.then_some(what))
     }
 
-    fn lock_factor(&mut self, factor: &mut TableFactor, nullable: bool, clause: &LockClause) -> Result<Option<(u64, Arc<Lock>)>, SqlError> {
-        let refuse = |what: &str| Err(SqlError::new("0A000", format!("FOR {} cannot be applied to {what}", clause.lock_type)));
-        let name = match factor {
+    /// Applies a clause to an item of FROM. `is_named`: OF names the item, so it is an error if the item has no rows to lock.
+    fn item(&mut self, FromItem { factor, nullable }: FromItem<'_>, lock: RowLock, is_named: bool) -> Result<(), SqlError> {
+        let refuse = |what: &str| Err(SqlError::new("0A000", format!("FOR {} cannot be applied to {what}", lock.strength())));
+        let pass_over = |what: &str| if is_named { refuse(what) } else { Ok(()) };
+        let (name, alias) = match factor {
             TableFactor::Derived { .. } if nullable => return refuse("the nullable side of an outer join"),
             TableFactor::Derived { subquery, .. } => {
-                subquery.locks.push(LockClause { of: None, ..clause.clone() });
-                return Ok(None);
+                subquery.locks.push(lock.inherited());
+                return Ok(());
             }
-            TableFactor::Table { name, args: None, .. } => name,
-            _ if clause.of.is_some() => return refuse("a function"),
-            _ => return Ok(None),
+            TableFactor::Table { name, alias, args: None, .. } => (name, alias),
+            _ => return pass_over("a function"),
         };
-        let (schema, relation) = split(name)?;
-        let Some(schema) = schema else {
-            // Only the names of WITH queries have no schema by now.
-            return if clause.of.is_some() { refuse("a WITH query") } else { Ok(None) };
-        };
-        let catalog = self.transaction.catalog().clone();
-        let Some(in_schema) = catalog.schema_by_name(&schema) else {
-            return if clause.of.is_some() { refuse("a system catalog") } else { Ok(None) };
-        };
-        if catalog.view_by_name(in_schema.id, &relation).is_some() {
-            return Err(
-                SqlError::unsupported(format!("FOR {} of a view", clause.lock_type)).with_hint("Name the view's tables in the query.")
-            );
+        // Only the names of WITH queries have no schema by now.
+        let (Some(schema), relation) = split(name)? else { return pass_over("a WITH query") };
+        if ["pg_catalog", "information_schema"].contains(&schema.as_str()) {
+            return pass_over("a system catalog");
         }
         if nullable {
             return refuse("the nullable side of an outer join");
         }
-        let table = catalog.table_by_name(in_schema.id, &relation).cloned().ok_or_else(|| missing_relation(name))?;
-        self.session.require_to_lock(table.id, self.transaction)?;
-        let (number, lock) = self.new_lock(&table, clause.lock_type == LockType::Update);
-        *name = PlannerSchema::Locked { schema, system: false, lock: number }.relation(&relation);
-        Ok(Some((number, lock)))
-    }
-
-    fn new_lock(&mut self, table: &Arc<TableDef>, exclusive: bool) -> (u64, Arc<Lock>) {
-        let committed = |table: &Arc<TableDef>| {
-            let version = self.transaction.view().catalog.tables.get(&table.id).map_or(table.version, |def| def.version);
-            (table.id, version)
-        };
-        let tables = self.transaction.catalog().with_rows(table).iter().map(committed).collect();
-        let lock = Arc::new(Lock::new(tables, exclusive));
-        self.transaction.lock(lock.clone());
-        (self.session.cell.locks.lock().add(lock.clone()), lock)
+        alias.get_or_insert_with(|| TableAlias { explicit: true, name: Ident::with_quote('"', &relation), columns: vec![], at: None });
+        self.locked.push((std::mem::replace(name, PlannerSchema::Locked { schema, lock }.relation(&relation)), lock));
+        Ok(())
     }
 }
 
 /// Functions that are called in a select list itself, not in its subqueries.
-pub(crate) struct Calls<'a> {
-    session: &'a StatementContext,
+struct Calls<'a> {
+    is_aggregate: &'a dyn Fn(&str) -> bool,
     depth: usize,
     aggregate: bool,
     window: bool,
@@ -256,71 +231,30 @@ impl Visitor for Calls<'_> {
         if let (Expr::Function(call), 0) = (expr, self.depth) {
             let name = call.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
             self.window |= call.over.is_some();
-            self.aggregate |= call.over.is_none() && self.session.is_aggregate(&name);
+            self.aggregate |= call.over.is_none() && (self.is_aggregate)(&name);
         }
         ControlFlow::Continue(())
     }
 }
 
-/// The tables of a FROM item, left to right.
-pub(crate) fn tables_of<'a>(from: &'a mut TableWithJoins, nullable: bool, out: &mut Vec<Locked<'a>>) {
+/// Adds the relations of a join, left to right.
+fn add_items<'a>(from: &'a mut TableWithJoins, nullable: bool, out: &mut Vec<FromItem<'a>>) {
     let first = out.len();
-    factor_of(&mut from.relation, nullable, out);
+    add_item(&mut from.relation, nullable, out);
     for Join { relation, join_operator, .. } in &mut from.joins {
         let left = matches!(join_operator, JoinOperator::Left(_) | JoinOperator::LeftOuter(_));
         let right = matches!(join_operator, JoinOperator::Right(_) | JoinOperator::RightOuter(_));
         let full = matches!(join_operator, JoinOperator::FullOuter(_));
         if right || full {
-            out[first..].iter_mut().for_each(|locked| locked.nullable = true);
+            out[first..].iter_mut().for_each(|item| item.nullable = true);
         }
-        factor_of(relation, nullable || left || full, out);
+        add_item(relation, nullable || left || full, out);
     }
 }
 
-pub(crate) fn factor_of<'a>(factor: &'a mut TableFactor, nullable: bool, out: &mut Vec<Locked<'a>>) {
+fn add_item<'a>(factor: &'a mut TableFactor, nullable: bool, out: &mut Vec<FromItem<'a>>) {
     match factor {
-        TableFactor::NestedJoin { table_with_joins, .. } => tables_of(table_with_joins, nullable, out),
-        factor => out.push(Locked { factor, nullable }),
+        TableFactor::NestedJoin { table_with_joins, .. } => add_items(table_with_joins, nullable, out),
+        factor => out.push(FromItem { factor, nullable }),
     }
-}
-
-/// What the rest of the query calls a FROM item.
-pub(crate) fn exposed_name(factor: &TableFactor) -> Option<String> {
-    match factor {
-        TableFactor::Table { alias: Some(alias), .. }
-        | TableFactor::Derived { alias: Some(alias), .. }
-        | TableFactor::Function { alias: Some(alias), .. } => Some(fold(&alias.name)),
-        TableFactor::Table { name, .. } => split(name).ok().map(|(_, name)| name),
-        _ => None,
-    }
-}
-
-/// A wildcard does not show the row ids.
-pub(crate) fn hide(item: &mut SelectItem, added: &[(usize, Option<String>, (u64, Arc<Lock>))]) {
-    let (options, of) = match item {
-        SelectItem::Wildcard(options) => (options, None),
-        SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
-            (options, split(name).ok().map(|(_, name)| name))
-        }
-        _ => return,
-    };
-    let ours = added.iter().filter(|(_, name, _)| of.is_none() || *name == of).map(|(_, _, (number, _))| *number);
-    except(options, ours);
-}
-
-pub(crate) fn except(options: &mut WildcardAdditionalOptions, numbers: impl Iterator<Item = u64>) {
-    let mut columns = numbers.map(|number| Ident::with_quote('"', format!("{COLUMN}{number}")));
-    if let Some(first_element) = columns.next() {
-        options.opt_except = Some(ExceptSelectItem { first_element, additional_elements: columns.collect() });
-    }
-}
-
-/// `SELECT its columns FROM (query) WHERE quire_lock(number, row id) …`.
-pub(crate) fn wrap(query: &mut Query, numbers: &[u64]) {
-    let mut options = WildcardAdditionalOptions::default();
-    except(&mut options, numbers.iter().copied());
-    let column = |number: &u64| Expr::Identifier(Ident::with_quote('"', format!("{COLUMN}{number}")));
-    let call = |number: &u64| call(FUNCTION, vec![ast::number(*number as i64), column(number)]);
-    let from = queries::derived(queries::take(query), Ident::with_quote('"', "quire:locked"), vec![]);
-    *query = *queries::select(vec![SelectItem::Wildcard(options)], vec![from], numbers.iter().map(call).reduce(both));
 }

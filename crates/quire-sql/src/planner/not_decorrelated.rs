@@ -26,6 +26,7 @@ use quire_optimizer::{contains_node, has_expression, varies};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
+use crate::planner::lock_rows::locks_rows;
 use crate::planner::node_expressions::{rewritten, with_plan};
 use crate::planner::not_decorrelated::failing::{Asked, behind_correlation, fails_on_other_rows};
 use crate::planner::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
@@ -285,7 +286,7 @@ fn depends_on_choice(plan: &LogicalPlan) -> bool {
             JoinType::RightAnti | JoinType::RightSemi | JoinType::RightMark => is_chosen(&join.left),
             JoinType::Inner => false,
         },
-        _ => false,
+        other => locks_rows(other) && is_chosen(other),
     };
     plan.exists(|node| Ok(depends(node))).unwrap_or(false)
 }

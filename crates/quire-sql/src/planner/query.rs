@@ -40,11 +40,12 @@ use crate::planner::functional_dependencies::TrueRelations;
 use crate::planner::index_forms;
 use crate::planner::per_row_subqueries::{State, reads_only_catalogs};
 use crate::planner::wire_type::wire_type;
-use crate::planner::{display_scale, row_versions, system_columns, wide_lists};
+use crate::planner::{display_scale, locking_clauses, row_versions, system_columns, wide_lists};
 use crate::postgres::builtin_types::row_type_name;
 use crate::syntax::column_names::{name_columns, shown};
 use crate::syntax::planner_form;
 use crate::table::scan_exec::begin_scans;
+use crate::transaction::row_handles::HANDLE_COLUMN;
 use crate::values::{self, Home, ValueError, in_zone};
 
 /// Of the memory that queries hold, while some of it is to become free; without a change over so many looks nothing more will.
@@ -71,12 +72,18 @@ impl Query {
     }
 }
 
+/// How many of a plan's last columns are the row handles of a cursor that locks rows.
+pub(crate) fn handle_columns(plan: &LogicalPlan) -> usize {
+    plan.schema().fields().iter().rev().take_while(|field| field.name().starts_with(HANDLE_COLUMN)).count()
+}
+
 /// The names of a query's columns; it calls its relations by what is wanted of them then.
-fn named(statement: &mut Statement, state: &SessionState) -> Vec<Option<String>> {
+fn named(statement: &mut Statement, state: &SessionState) -> Result<Vec<Option<String>>, SqlError> {
     let names = name_columns(statement);
     row_versions::rewrite(statement, || catalog_of(state));
     system_columns::rewrite(statement);
-    names
+    locking_clauses::rewrite(statement, &|name| state.aggregate_functions().contains_key(name))?;
+    Ok(names)
 }
 
 /// Plans a query as the client wrote it.
@@ -86,7 +93,7 @@ pub(crate) fn plan(context: &SessionContext, mut statement: Statement) -> Apart<
     let context = context.clone();
     threads::apart("plan", async move {
         let mut state = context.state();
-        let names = named(&mut statement, &state);
+        let names = named(&mut statement, &state)?;
         Box::pin(prepared(&mut state, &context.state_weak_ref(), planner_form::prepare_expressions(statement)?, &names)).await
     })
 }
@@ -96,7 +103,7 @@ pub(crate) fn plan_shown(context: &SessionContext, mut statement: Statement) -> 
     let context = context.clone();
     threads::apart("plan", async move {
         let mut state = context.state();
-        let names = named(&mut statement, &state);
+        let names = named(&mut statement, &state)?;
         Box::pin(prepared_shown(&mut state, &context.state_weak_ref(), planner_form::prepare_expressions(statement)?, &names)).await
     })
 }
@@ -106,7 +113,7 @@ pub(crate) fn plan_source(context: &SessionContext, mut statement: Statement) ->
     let context = context.clone();
     threads::apart("plan", async move {
         let mut state = context.state();
-        let names = named(&mut statement, &state);
+        let names = named(&mut statement, &state)?;
         Box::pin(prepared(&mut state, &context.state_weak_ref(), planner_form::prepare_source(statement)?, &names)).await
     })
 }
@@ -163,7 +170,8 @@ fn with_type_names(state: &SessionState, names: &[Option<String>]) -> Vec<Option
 
 /// A plan whose types are resolved: only then do set operations, VALUES and CASE have those that they will run with.
 fn with_columns(plan: LogicalPlan, names: &[Option<String>]) -> Result<Query, SqlError> {
-    let mut columns = output_columns(plan.schema().as_arrow(), names);
+    let names: Vec<Option<String>> = names.iter().cloned().chain(vec![Some(HANDLE_COLUMN.to_string()); handle_columns(&plan)]).collect();
+    let mut columns = output_columns(plan.schema().as_arrow(), &names);
     if reads_only_catalogs(&plan).map_err(datafusion_error)? {
         // The catalogs have no array of bigints, and what is gathered of their oids says no more of them than that.
         let gathered = columns.iter_mut().filter(|column| column.ty == WireType::Array(SqlType::Int8));
@@ -326,7 +334,7 @@ pub(crate) fn plan_and_optimize(context: &SessionContext, statement: Statement) 
 pub(crate) async fn planned(context: &SessionContext, mut statement: Statement) -> Result<Planned, SqlError> {
     // A copy of the state has all functions in it: one for all that is made of the statement.
     let (mut state, session) = (context.state(), context.state_weak_ref());
-    let names = named(&mut statement, &state);
+    let names = named(&mut statement, &state)?;
     let query = Box::pin(prepared_shown(&mut state, &session, planner_form::prepare_expressions(statement)?, &names)).await?;
     let (physical, optimized) = physical_plan(&state, &session, &query.plan).await?;
     Ok(Planned { query, physical, optimized })

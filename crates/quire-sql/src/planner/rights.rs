@@ -167,21 +167,28 @@ impl StatementContext {
 
     /// 42501 unless the session's role has one of these rights, or is the owner.
     pub(crate) fn require(&self, on: RightsTarget, any_of: Rights, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.require_also(Want::whole(on, any_of), None, transaction)
+        self.require_also(Want::whole(on, any_of), transaction)
     }
 
-    /// 42501 unless the session's role may lock rows of a table: FOR UPDATE and FOR SHARE need UPDATE on a column.
-    pub(crate) fn require_to_lock(&self, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let want = Want::Right { on: RightsTarget::Relation(table), any_of: Rights::UPDATE, columns: Columns::Any };
-        self.require_also(want, self.cell.newest_catalog().as_deref(), transaction)
+    /// 42501 unless a role may lock rows of a table or a view: a locking clause needs UPDATE on a column.
+    pub(crate) fn require_to_lock(&self, relation: TableId, role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let (mut needs, latest) = (vec![], self.cell.newest_catalog());
+        if role != FIRST_ROLE.0 {
+            let need = Need { role, on: RightsTarget::Relation(relation), any_of: Rights::UPDATE };
+            self.cell.asker(role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
+        }
+        // The log knows no temporary relation.
+        let is_stored = schema_of(relation, transaction.catalog()) != Some(TEMP_SCHEMA);
+        transaction.acts_as(self.cell.identity()?.current, needs.into_iter().filter(|_| is_stored));
+        Ok(())
     }
 
     /// Checks what a statement finds out that it needs while it runs.
-    fn require_also(&self, want: Want, latest: Option<&Catalog>, transaction: &mut Transaction) -> Result<(), SqlError> {
+    fn require_also(&self, want: Want, transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         let mut found = Found::default();
         if role != FIRST_ROLE.0 {
-            found = self.cell.asker(role, transaction.catalog(), latest)?.check_all(&[want])?;
+            found = self.cell.asker(role, transaction.catalog(), None)?.check_all(&[want])?;
         }
         self.cell.permits.add(found.checked);
         transaction.acts_as(role, found.needs);

@@ -6,7 +6,10 @@
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
+use quire_optimizer::is_guard;
 use quire_walk::Walk;
+
+use crate::planner::lock_rows::locks_rows;
 
 /// The plan without such sorts.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -40,7 +43,8 @@ fn seen(plan: LogicalPlan, is_seen: bool) -> Result<Transformed<LogicalPlan>> {
     let sees = match &plan {
         LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Unnest(_) => is_seen,
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) => true,
-        _ => false,
+        // Rows are locked in their order.
+        other => locks_rows(other) || is_seen && is_guard(other),
     };
     plan.map_children(|input| seen(input, sees))
 }

@@ -10,13 +10,15 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_functions::functions::sql_error;
-use quire_types::{PolicyCommand, RoleId, TableId, ViewRead};
+use quire_types::{RoleId, TableDef, TableId, ViewRead};
 
 use crate::names::planner_schema::Within;
 use crate::names::updatable_views::role_within;
 use crate::names::view_references::as_read;
 use crate::planner::inherited_rows::Beside;
+use crate::planner::locked_scans::{policy_commands, to_lock};
 use crate::planner::row_security::column_of;
+use crate::syntax::tokens_locking::RowLock;
 use crate::table::permits::Purpose;
 use crate::transaction::scope::ScopeCell;
 
@@ -30,6 +32,8 @@ pub(crate) struct Reads {
     role: RoleId,
     within: Within,
     is_policy: bool,
+    /// How the text locks the rows.
+    lock: Option<RowLock>,
     cell: Arc<ScopeCell>,
 }
 
@@ -38,7 +42,7 @@ impl Reads {
         let catalog = cell.catalog();
         let view = catalog.views.get(&view)?;
         let role = role_within(view, cell.identity().ok()?.current, &catalog);
-        Some(Reads { reads: view.reads.clone(), role, within, is_policy: false, cell: cell.clone() })
+        Some(Reads { reads: view.reads.clone(), role, within, is_policy: false, lock: None, cell: cell.clone() })
     }
 
     /// Of the condition for rows that are there (USING), or for new ones.
@@ -52,7 +56,11 @@ impl Reads {
         let (_, table) = cell.defined_now(table)?;
         let policy = table.row_security.policies.iter().find(|found| found.id == policy)?;
         let expr = if is_using { policy.using.as_ref()? } else { policy.check.as_ref()? };
-        Some(Reads { reads: expr.reads.clone(), role, within, is_policy: true, cell: cell.clone() })
+        Some(Reads { reads: expr.reads.clone(), role, within, is_policy: true, lock: None, cell: cell.clone() })
+    }
+
+    pub(crate) fn locked(self, lock: Option<RowLock>) -> Reads {
+        Reads { lock, ..self }
     }
 
     fn read(&self, position: &str) -> Option<&ViewRead> {
@@ -76,36 +84,41 @@ impl Reads {
             let catalog = self.cell.get().catalog;
             let Some(table) = catalog.tables.get(&read.id) else {
                 let Some(view) = catalog.views.get(&read.id) else { return Ok(None) };
-                let whole = self.cell.plan_view(view, &self.within).await?;
+                let whole = self.cell.plan_locked_view(view, &self.within, self.lock).await?;
                 // It has got more columns since, if any are noted.
                 let Some(rows) = whole.get_logical_plan().filter(|_| !read.columns.is_empty()) else { return Ok(Some(whole)) };
                 let known: Vec<Expr> = rows.schema().columns().into_iter().take(read.columns.len()).map(Expr::Column).collect();
                 let rows = LogicalPlanBuilder::from(rows.into_owned()).project(known)?.build()?;
                 return Ok(Some(Arc::new(ViewTable::new(rows, None)) as Arc<dyn TableProvider>));
             };
-            if !table.stands_alone() {
-                self.cell.refuse_policies(table)?;
-                let known = read.columns.iter().filter_map(|(id, then)| Some((table.column(*id)?.name.clone(), then.clone())));
-                let rows = self.cell.shown_rows(table, false, &known.collect::<Vec<_>>(), Beside::default(), Purpose::Find).await?;
-                return Ok(Some(Arc::new(ViewTable::new(rows, None)) as Arc<dyn TableProvider>));
-            }
-            let restriction = match position {
-                OWN_TABLE => None,
-                _ => self.cell.restriction(read.id, self.role, &self.within).map_err(sql_error)?,
-            };
-            let Some(restricted) = restriction else {
-                return Ok(Some(Arc::new(self.cell.table_as(as_read(table, read)).await?) as _));
-            };
-            // Policies may be about columns that the text does not know.
-            let Some(rows) = self.cell.new_table(read.id, Purpose::Find).await? else { return Ok(None) };
-            let rows = self.cell.rows_left(rows, &restricted, &[PolicyCommand::Select]).await?;
-            let known = read.columns.iter().filter_map(|(id, then)| {
-                let now = table.column(*id)?;
-                Some(Expr::Column(column_of(&table.name, &now.name)).alias(then.as_str()))
-            });
-            Ok(Some(Arc::new(ViewTable::new(LogicalPlanBuilder::from(rows).project(known)?.build()?, None))))
+            let Some(rows) = self.rows_of(table, read, position).await? else { return Ok(None) };
+            to_lock(rows, table, self.lock, &self.cell).await.map(Some)
         }
         .boxed()
+    }
+
+    async fn rows_of(&self, table: &Arc<TableDef>, read: &ViewRead, position: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        if !table.stands_alone() {
+            self.cell.refuse_policies(table)?;
+            let known = read.columns.iter().filter_map(|(id, then)| Some((table.column(*id)?.name.clone(), then.clone())));
+            let rows = self.cell.shown_rows(table, false, &known.collect::<Vec<_>>(), Beside::default(), Purpose::Find).await?;
+            return Ok(Some(Arc::new(ViewTable::new(rows, None)) as Arc<dyn TableProvider>));
+        }
+        let restriction = match position {
+            OWN_TABLE => None,
+            _ => self.cell.restriction(read.id, self.role, &self.within).map_err(sql_error)?,
+        };
+        let Some(restricted) = restriction else {
+            return Ok(Some(Arc::new(self.cell.table_as(as_read(table, read)).await?) as _));
+        };
+        // Policies may be about columns that the text does not know.
+        let Some(rows) = self.cell.new_table(read.id, Purpose::Find).await? else { return Ok(None) };
+        let rows = self.cell.rows_left(rows, &restricted, policy_commands(self.lock)).await?;
+        let known = read.columns.iter().filter_map(|(id, then)| {
+            let now = table.column(*id)?;
+            Some(Expr::Column(column_of(&table.name, &now.name)).alias(then.as_str()))
+        });
+        Ok(Some(Arc::new(ViewTable::new(LogicalPlanBuilder::from(rows).project(known)?.build()?, None))))
     }
 }
 

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use quire_optimizer::{contains_expression, contains_node, copy_of, has_expression, is_once, once, varies};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::planner::lock_rows::locks_rows;
 use crate::planner::node_expressions::rewritten;
 use crate::planner::own_columns::{Maker, columns_of};
 
@@ -35,10 +36,10 @@ const APART: &str = "quire:varying";
 /// The function that runs a subquery with such values for each row (`subquery_call`), of whose plan nothing is seen.
 pub(super) const VARYING_CALL: &str = "quire_apply_varying";
 
-/// Whether a plan would give other rows if it ran again on the same tables.
+/// Whether a plan would give other rows if it ran again on the same tables, or locks rows.
 pub(crate) fn plan_varies(plan: &LogicalPlan) -> Result<bool> {
     let is_call = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if call.func.name() == VARYING_CALL);
-    contains_node(plan, |node| Ok(node.expressions().iter().any(varies) || has_expression(node, is_call)?))
+    contains_node(plan, |node| Ok(locks_rows(node) || node.expressions().iter().any(varies) || has_expression(node, is_call)?))
 }
 
 /// The plan with a name of its own in each subquery that has such values. DataFusion takes subqueries that read alike for one, and
@@ -73,7 +74,7 @@ fn held(plan: LogicalPlan, is_read: bool) -> Result<Transformed<LogicalPlan>> {
 }
 
 /// A sort of selected rows with the values that differ from call to call above it, but for those that it sorts by.
-fn sorted_first(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(super) fn sorted_first(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Sort(Sort { expr: order, input, fetch }) = &plan else { return Ok(Transformed::no(plan)) };
     let LogicalPlan::Projection(selected) = input.as_ref() else { return Ok(Transformed::no(plan)) };
     let sorted_by = |column: &Column| order.iter().any(|sorted| sorted.expr.column_refs().contains(column));

@@ -329,7 +329,6 @@ impl Session {
         if matches!(self.block, Block::None) {
             self.forget_stopped_end();
             self.statement.settings.lock().end_local();
-            self.statement.cell.locks.lock().forget();
         }
         self.apply_settings();
     }

@@ -10,13 +10,13 @@ use tokio::sync::Mutex;
 use crate::SqlError;
 use crate::base::result::{OutputColumn, Rows, Run};
 use crate::dml::response::Response;
-use crate::planner::query;
+use crate::planner::{locking_clauses, query};
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
 use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::transaction::clause_marks::{Lock, locking};
+use crate::syntax::tokens_locking::Clause;
 use crate::transaction::cursor_places::CursorPlace;
 use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;
@@ -26,10 +26,10 @@ use crate::transaction::open_sessions;
 const CURSORS_MAX: usize = 1000;
 
 impl Session {
-    /// DECLARE name CURSOR FOR query. The query runs on the snapshot it is declared at.
-    pub(crate) async fn declare(&mut self, mut declared: Vec<Declare>, locks: Vec<Arc<Lock>>) -> Result<Response, SqlError> {
+    /// DECLARE name CURSOR FOR query. The query runs on the snapshot it is declared at. A query that locks rows runs to its end at once.
+    pub(crate) async fn declare(&mut self, mut declared: Vec<Declare>, locks_rows: bool) -> Result<Response, SqlError> {
         let Some(declare) = declared.pop() else { return Err(SqlError::internal("a DECLARE of nothing")) };
-        let (Some(name), Some(query)) = (declare.names.first().map(fold), declare.for_query) else {
+        let (Some(name), Some(mut query)) = (declare.names.first().map(fold), declare.for_query) else {
             return Err(SqlError::syntax("DECLARE needs a name and a query"));
         };
         for (given, what, detail) in [
@@ -37,9 +37,9 @@ impl Session {
             (declare.scroll, "DECLARE SCROLL CURSOR", "Scrollable cursors must be READ ONLY."),
         ] {
             if given == Some(true)
-                && let Some(lock) = locks.first()
+                && let Some(clause) = query.locks.first()
             {
-                let message = format!("{what} ... FOR {} is not supported", lock.strength());
+                let message = format!("{what} ... FOR {} is not supported", Clause::read(clause).lock.strength());
                 return Err(SqlError::new("0A000", message).with_detail(detail));
             }
         }
@@ -49,17 +49,21 @@ impl Session {
         if self.statement.cursors.lock().len() >= CURSORS_MAX {
             return Err(SqlError::new("53400", format!("a session has at most {CURSORS_MAX} cursors")));
         }
+        locking_clauses::keep_handles(&mut query);
         let planned = query::plan_shown(&self.statement.context, Statement::Query(query)).await?;
         let (plan, stream) = query::start_result(&self.statement.context, &planned).await?;
         self.statement.work.plan = Some(plan);
-        let columns = planned.columns_before(locks.len());
-        let place = (!locks.is_empty()).then(|| Arc::new(CursorPlace::new(locks.iter().map(|lock| lock.table()).collect())));
+        let handles = query::handle_columns(&planned.plan);
+        let (columns, place) = (planned.columns_before(handles), (handles > 0).then(|| Arc::new(CursorPlace::new(handles))));
         let behind = match declare.scroll {
             Some(true) => Behind::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
-            None if locks.is_empty() => Behind::Few,
+            None if handles == 0 => Behind::Few,
             _ => Behind::None,
         };
-        let rows = self.statement.rows(planned.columns_before(0), locking(stream, locks), "FETCH", true);
+        let mut rows = self.statement.rows(planned.columns_before(0), stream, "FETCH", true);
+        if locks_rows {
+            rows = self.statement.all_locked(rows).await?;
+        }
         let rows = Arc::new(Mutex::new(ScrolledRows::new(rows.stream, behind).standing_at(place.clone())));
         let is_held = declare.hold == Some(true);
         let is_scrollable = declare.scroll == Some(true);

@@ -27,7 +27,6 @@ use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
 use crate::syntax::{bound_parameters, session_calls};
 use crate::table::permits::Checked;
-use crate::transaction::clause_marks::{Lock, locking};
 use crate::transaction::state::Transaction;
 
 impl Session {
@@ -200,12 +199,11 @@ impl Session {
     pub(super) async fn run_statement(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let mut statement = self.statement.resolve(statement)?;
         let wants = self.statement.authorize(&statement, transaction).await?;
+        let locks_rows = self.statement.begin_locking(&statement, &wants, transaction).await?;
         self.statement.lock_used_tables(&wants).await?;
         if is_kept(&statement) {
             self.statement.settle(&mut statement, &self.statement.statement_home())?;
         }
-        cancel::check()?;
-        let locks = self.statement.take_locks(&mut statement, transaction)?;
         cancel::check()?;
         if let Some(name) = prepared_statements::parameter_in(&statement) {
             return Err(SqlError::new("42P02", format!("there is no parameter {name}")));
@@ -214,15 +212,20 @@ impl Session {
         let statement = Box::pin(self.with_advisory_locks(statement)).await?;
         match statement {
             Statement::Query(query) if !changes_within(&query).is_empty() => {
-                Box::pin(self.statement.change_within(*query, transaction)).await
+                let response = Box::pin(self.statement.change_within(*query, transaction)).await?;
+                self.once_locked(response, locks_rows).await
             }
-            Statement::Query(_) => self.select(statement, locks, transaction).await,
-            Statement::Declare { stmts } => self.declare(stmts, locks).await,
+            Statement::Query(_) => {
+                let response = self.select(statement, transaction).await?;
+                self.once_locked(response, locks_rows).await
+            }
+            Statement::Declare { stmts } => self.declare(stmts, locks_rows).await,
             Statement::Lock(lock) => self.statement.lock_tables(&lock, transaction),
             Statement::Explain { .. } => explain::explain(self, statement, transaction).await,
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
                 let written = self.statement.change(statement, None, transaction).await?;
-                self.statement.written(written).await
+                let response = self.statement.written(written).await?;
+                self.once_locked(response, locks_rows).await
             }
             Statement::DropDomain(dropped) => Box::pin(self.statement.drop_domain(dropped, transaction)).await,
             Statement::CreateTable(create) => Box::pin(self.statement.create_table(create, transaction)).await,
@@ -265,13 +268,15 @@ impl Session {
         }
     }
 
-    /// A query whose last columns are the ids of the rows to lock.
-    async fn select(
-        &mut self,
-        mut statement: Statement,
-        locks: Vec<Arc<Lock>>,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
+    /// A statement that locks rows answers when it has them all.
+    async fn once_locked(&self, response: Response, locks_rows: bool) -> Result<Response, SqlError> {
+        match response {
+            Response::Rows(rows) if locks_rows => Box::pin(self.statement.all_locked(rows)).await.map(Response::Rows),
+            other => Ok(other),
+        }
+    }
+
+    async fn select(&mut self, mut statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         session_calls::awaited(&mut statement);
         if let Some(response) = self.statement.select_row(&statement).await? {
             return Ok(response);
@@ -279,18 +284,13 @@ impl Session {
         if self.statement.is_in_block && exports_snapshot(&statement) {
             Box::pin(self.export_snapshot(transaction)).await?;
         }
-        // A statement that locks is not worth the keeping: the locks have numbers.
-        let (query, physical) = match locks.is_empty() {
-            true => Box::pin(self.statement.planned(statement)).await?,
-            false => Box::pin(query::plan_and_optimize(&self.statement.context, statement)).await?.into_parts(),
-        };
+        let (query, physical) = Box::pin(self.statement.planned(statement)).await?;
         let served = self.statement.serve_calls(&query, transaction);
         let mut stream = query::run(&self.statement.context, &query, physical.clone())?;
         if let Some(served) = served {
             stream = self.statement.with_functions(served, stream, transaction).await?;
         }
         self.statement.work.plan = Some(physical);
-        let columns = query.columns_before(locks.len());
-        Ok(Response::Rows(self.statement.rows(columns, locking(stream, locks), "SELECT", true)))
+        Ok(Response::Rows(self.statement.rows(query.columns, stream, "SELECT", true)))
     }
 }

@@ -229,7 +229,7 @@ fn physical_plan<'a>(
     session: &'a dyn PlannerSession,
 ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, DataFusionError>> {
     async move {
-        let plan = quire_optimizer::with_null_keys(plan.clone())?;
+        let plan = quire_optimizer::with_null_keys(crate::planner::lock_placement::with_limits(plan.clone())?)?;
         let plan = quire_optimizer::with_build_sides(&plan, Arc::new(Manifests), session.config_options())?;
         let plan = crate::planner::repeated_keys::apply(plan)?;
         let plan = crate::planner::distinct_values::apply(plan)?;
@@ -246,6 +246,7 @@ fn physical_plan<'a>(
         DefaultPhysicalPlanner::with_extension_planners(vec![
             Arc::new(quire_optimizer::OncePlanner),
             Arc::new(quire_optimizer::GuardPlanner),
+            Arc::new(crate::planner::lock_rows_exec::LockRowsPlanner),
         ])
         .create_physical_plan(&plan, session)
         .await

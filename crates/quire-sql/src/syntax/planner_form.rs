@@ -1,6 +1,6 @@
 //! Statements, and the expressions of DEFAULT and CHECK, in the form that DataFusion's planner takes.
 
-use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, SetExpr, Statement};
 
 use crate::SqlError;
 use crate::syntax::expressions::parse_sql_expression;
@@ -9,7 +9,6 @@ use crate::syntax::normalize::rewrite;
 /// Brings types and operators that the planner does not know to ones that it does.
 pub(crate) fn prepare_expressions(mut statement: Statement) -> Result<Statement, SqlError> {
     rewrite(&mut statement, true)?;
-    refuse_locking(&statement)?;
     Ok(statement)
 }
 
@@ -17,18 +16,7 @@ pub(crate) fn prepare_expressions(mut statement: Statement) -> Result<Statement,
 pub(crate) fn prepare_source(mut statement: Statement) -> Result<Statement, SqlError> {
     let is_list = matches!(&statement, Statement::Query(query) if matches!(query.body.as_ref(), SetExpr::Values(_)));
     rewrite(&mut statement, !is_list)?;
-    refuse_locking(&statement)?;
     Ok(statement)
-}
-
-/// The planner would accept FOR UPDATE and do nothing.
-pub(crate) fn refuse_locking(statement: &Statement) -> Result<(), SqlError> {
-    let Statement::Query(query) = statement else { return Ok(()) };
-    let Query { locks, .. } = query.as_ref();
-    match locks.first() {
-        Some(lock) => Err(SqlError::unsupported(format!("SELECT {lock}"))),
-        None => Ok(()),
-    }
 }
 
 /// Likewise, as the planner takes it.

@@ -1,9 +1,106 @@
-//! Locking clauses as the parser takes them: at the end of their query, with the two strengths that there are here, one table each.
+//! Locking clauses as the parser takes them: at the end of their query, one table each, FOR UPDATE or FOR SHARE.
+//!
+//! The two other strengths have a mark before the table's name: `FOR NO KEY UPDATE OF t` is `FOR UPDATE OF "quire:key".t`, and `FOR KEY SHARE`
+//! is `FOR SHARE OF "quire:key"`.
 
+use datafusion::sql::sqlparser::ast::{Ident, LockClause, LockType, NonBlock, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+use quire_types::LockMode;
 
-/// `FOR NO KEY UPDATE` locks as `FOR UPDATE`, `FOR KEY SHARE` as `FOR SHARE`; `OF a, b` becomes two clauses; a LIMIT that comes after the
-/// clauses goes before them.
+use crate::syntax::identifiers::fold;
+
+const KEY_MARK: &str = "quire:key";
+/// In the place of the table's name: the clause is that of a query around this one.
+const INHERITED_MARK: &str = "quire:inherited";
+
+/// What a locking clause does about a row that another transaction has locked. Of several clauses for one table the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum LockWait {
+    Wait,
+    SkipLocked,
+    NoWait,
+}
+
+/// How a locking clause locks rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct RowLock {
+    /// One of the four from `ForKeyShare` to `ForUpdate`.
+    pub(crate) mode: LockMode,
+    pub(crate) wait: LockWait,
+}
+
+impl RowLock {
+    /// What two clauses for one table come to.
+    pub(crate) fn and(self, other: RowLock) -> RowLock {
+        RowLock { mode: self.mode.max(other.mode), wait: self.wait.max(other.wait) }
+    }
+
+    /// The words behind FOR.
+    pub(crate) fn strength(self) -> &'static str {
+        match self.mode {
+            LockMode::ForKeyShare => "KEY SHARE",
+            LockMode::ForShare => "SHARE",
+            LockMode::ForNoKeyUpdate => "NO KEY UPDATE",
+            _ => "UPDATE",
+        }
+    }
+
+    /// The clause for a subquery or a view in the FROM of the query that locks.
+    pub(crate) fn inherited(self) -> LockClause {
+        let lock_type = if self.mode >= LockMode::ForNoKeyUpdate { LockType::Update } else { LockType::Share };
+        let key = matches!(self.mode, LockMode::ForKeyShare | LockMode::ForNoKeyUpdate).then_some(KEY_MARK);
+        let marks: Vec<Ident> = key.into_iter().chain([INHERITED_MARK]).map(|mark| Ident::with_quote('"', mark)).collect();
+        let nonblock = match self.wait {
+            LockWait::Wait => None,
+            LockWait::SkipLocked => Some(NonBlock::SkipLocked),
+            LockWait::NoWait => Some(NonBlock::Nowait),
+        };
+        LockClause { lock_type, of: Some(ObjectName::from(marks)), nonblock }
+    }
+}
+
+/// What a clause of the syntax tree says.
+pub(crate) struct Clause {
+    pub(crate) lock: RowLock,
+    /// The one item of FROM that it applies to.
+    pub(crate) of: Option<String>,
+    /// It was made by [`RowLock::inherited`].
+    pub(crate) is_inherited: bool,
+}
+
+impl Clause {
+    pub(crate) fn read(clause: &LockClause) -> Clause {
+        let mut parts: Vec<String> = clause.of.iter().flat_map(|name| &name.0).filter_map(|part| part.as_ident()).map(fold).collect();
+        let has = |mark: &str| parts.iter().any(|part| part == mark);
+        let (is_weaker, is_inherited) = (has(KEY_MARK), has(INHERITED_MARK));
+        let mode = match (clause.lock_type == LockType::Update, is_weaker) {
+            (true, false) => LockMode::ForUpdate,
+            (true, true) => LockMode::ForNoKeyUpdate,
+            (false, false) => LockMode::ForShare,
+            (false, true) => LockMode::ForKeyShare,
+        };
+        let wait = match clause.nonblock {
+            None => LockWait::Wait,
+            Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
+            Some(NonBlock::Nowait) => LockWait::NoWait,
+        };
+        Clause { lock: RowLock { mode, wait }, of: parts.pop().filter(|name| name != KEY_MARK && name != INHERITED_MARK), is_inherited }
+    }
+
+    pub(crate) fn applies_to(&self, name: Option<&str>) -> bool {
+        self.of.is_none() || self.of.as_deref() == name
+    }
+}
+
+/// The printed text of a query, with the strengths of its locking clauses in PostgreSQL's words.
+pub(crate) fn unmarked(sql: &str) -> String {
+    [("UPDATE", "NO KEY UPDATE"), ("SHARE", "KEY SHARE")].into_iter().fold(sql.to_string(), |sql, (parsed, written)| {
+        let marked = format!("FOR {parsed} OF \"{KEY_MARK}\"");
+        sql.replace(&format!("{marked}."), &format!("FOR {written} OF ")).replace(&marked, &format!("FOR {written}"))
+    })
+}
+
+/// Marks the weaker strengths; `OF a, b` becomes two clauses; a LIMIT that comes after the clauses goes before them.
 pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     // `CREATE POLICY p ON t FOR UPDATE` locks nothing.
     let is_policy = is(&tokens, 0, "CREATE") && is(&tokens, 1, "POLICY");
@@ -26,6 +123,7 @@ pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         match tokens[at].token {
             Token::LParen => held.push(vec![]),
             Token::RParen if held.len() > 1 => out.extend(held.pop().unwrap_or_default()),
+            _ if follows_query(&tokens, at) => out.extend(held.last_mut().map(std::mem::take).unwrap_or_default()),
             _ => {}
         }
         out.push(tokens[at].clone());
@@ -39,20 +137,33 @@ fn is(tokens: &[TokenWithSpan], at: usize, text: &str) -> bool {
     matches!(tokens.get(at).map(|t| &t.token), Some(Token::Word(Word { value, quote_style: None, .. })) if value.eq_ignore_ascii_case(text))
 }
 
+/// Whether a part of a statement begins here that comes behind its query: ON CONFLICT, RETURNING, WITH NO DATA, WITH CHECK OPTION.
+fn follows_query(tokens: &[TokenWithSpan], at: usize) -> bool {
+    is(tokens, at, "ON")
+        || is(tokens, at, "RETURNING")
+        || is(tokens, at, "WITH") && !is(tokens, at + 1, "TIES") && !is(tokens, at + 1, "TIME")
+}
+
+/// The parser's word for a strength, and whether the strength needs the mark.
+type Strength = (&'static str, bool);
+
 /// The strength of a locking clause that begins here, and the position after it.
-fn clause_start(tokens: &[TokenWithSpan], at: usize) -> Option<(&'static str, usize)> {
+fn clause_start(tokens: &[TokenWithSpan], at: usize) -> Option<(Strength, usize)> {
+    const STRENGTHS: [(&[&str], Strength); 4] = [
+        (&["UPDATE"], ("UPDATE", false)),
+        (&["NO", "KEY", "UPDATE"], ("UPDATE", true)),
+        (&["SHARE"], ("SHARE", false)),
+        (&["KEY", "SHARE"], ("SHARE", true)),
+    ];
     if !is(tokens, at, "FOR") {
         return None;
     }
-    let follows = |words: &[&str]| words.iter().enumerate().all(|(i, word)| is(tokens, at + 1 + i, word)).then_some(at + 1 + words.len());
-    follows(&["UPDATE"])
-        .or_else(|| follows(&["NO", "KEY", "UPDATE"]))
-        .map(|end| ("UPDATE", end))
-        .or_else(|| follows(&["SHARE"]).or_else(|| follows(&["KEY", "SHARE"])).map(|end| ("SHARE", end)))
+    let found = STRENGTHS.into_iter().find(|(words, _)| words.iter().enumerate().all(|(i, word)| is(tokens, at + 1 + i, word)));
+    found.map(|(words, strength)| (strength, at + 1 + words.len()))
 }
 
 /// The clause whose rest begins at `body`, one for each table that it names; and where it ends.
-fn clauses(tokens: &[TokenWithSpan], start: usize, strength: &str, body: usize) -> (usize, Vec<TokenWithSpan>) {
+fn clauses(tokens: &[TokenWithSpan], start: usize, (strength, is_weaker): Strength, body: usize) -> (usize, Vec<TokenWithSpan>) {
     let span = tokens[start].span;
     let word = |text: &str| TokenWithSpan { token: Token::make_keyword(text), span };
     let mut names: Vec<Vec<TokenWithSpan>> = vec![];
@@ -78,10 +189,14 @@ fn clauses(tokens: &[TokenWithSpan], start: usize, strength: &str, body: usize) 
     let each: Vec<&Vec<TokenWithSpan>> = if names.is_empty() { vec![&bare] } else { names.iter().collect() };
     for name in each {
         out.extend([word("FOR"), word(strength)]);
-        if !name.is_empty() {
+        if is_weaker || !name.is_empty() {
             out.push(word("OF"));
-            out.extend(name.iter().cloned());
         }
+        if is_weaker {
+            out.push(TokenWithSpan { token: Token::make_word(KEY_MARK, Some('"')), span });
+            out.extend((!name.is_empty()).then_some(TokenWithSpan { token: Token::Period, span }));
+        }
+        out.extend(name.iter().cloned());
         out.extend(wait.iter().map(|text| word(text)));
     }
     (at.min(tokens.len()), out)
@@ -98,13 +213,14 @@ mod tests {
         let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().unwrap();
         let tokens = tokens.into_iter().filter(|t| !matches!(t.token, datafusion::sql::sqlparser::tokenizer::Token::Whitespace(_)));
         let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(super::rewrite(tokens.collect()));
-        assert_eq!(parser.parse_statement().unwrap().to_string(), expected);
+        assert_eq!(super::unmarked(&parser.parse_statement().unwrap().to_string()), expected);
     }
 
     #[test]
     fn clauses_are_respelled() {
-        check("SELECT a FROM t FOR NO KEY UPDATE", "SELECT a FROM t FOR UPDATE");
-        check("SELECT a FROM t FOR KEY SHARE NOWAIT", "SELECT a FROM t FOR SHARE NOWAIT");
+        check("SELECT a FROM t FOR NO KEY UPDATE", "SELECT a FROM t FOR NO KEY UPDATE");
+        check("SELECT a FROM t FOR KEY SHARE OF t NOWAIT", "SELECT a FROM t FOR KEY SHARE OF t NOWAIT");
+        check("INSERT INTO u SELECT a FROM t FOR UPDATE RETURNING a", "INSERT INTO u SELECT a FROM t FOR UPDATE RETURNING a");
         check(
             "SELECT a FROM t, u FOR UPDATE OF t, u SKIP LOCKED",
             "SELECT a FROM t, u FOR UPDATE OF t SKIP LOCKED FOR UPDATE OF u SKIP LOCKED",

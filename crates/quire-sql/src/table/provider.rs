@@ -49,6 +49,11 @@ impl QuireTable {
         QuireTable { placed, ..self }
     }
 
+    /// The same rows for the scan of another provider of the table: with its place among partitions, and its refusal.
+    pub(crate) fn in_place_of(self, other: &QuireTable) -> QuireTable {
+        QuireTable { placed: other.placed.clone(), refusal: other.refusal.clone().or(self.refusal), ..self }
+    }
+
     /// The same rows with their ids as one more column, for statements that delete or lock some of them.
     pub(crate) fn with_row_ids(mut self, column: &str) -> QuireTable {
         let fields = self.schema.fields().iter().map(|f| f.as_ref().clone()).chain([row_id_field().with_name(column)]);

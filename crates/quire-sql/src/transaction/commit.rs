@@ -25,7 +25,6 @@ impl Transaction {
         let writes = writes.map(|(id, write)| write.to_write(*id, has_locks)).collect::<Result<Vec<_>, _>>()?;
         let state = self.locks().state();
         let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
-        self.clause_locks.iter().for_each(|lock| lock.add_to(&mut reads));
         state.iter().for_each(|state| state.rows.add_clauses(&mut reads, |id| self.writes.get(&id).map(|write| write.deleted.clone())));
         self.certified_reads().iter().for_each(|certified| certified.add_to(&mut reads));
         let found_at = state.as_ref().and_then(|state| state.rows.oldest());

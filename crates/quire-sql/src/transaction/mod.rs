@@ -1,6 +1,5 @@
 //! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
 
-pub(crate) mod clause_marks;
 mod commit;
 pub(crate) mod cursor_places;
 pub(crate) mod cursor_rows;
@@ -23,6 +22,7 @@ pub(crate) mod progress;
 pub(crate) mod references;
 pub(crate) mod restricted_settings;
 pub(crate) mod row_events;
+pub(crate) mod row_handles;
 pub(crate) mod row_locks;
 pub(crate) mod scope;
 mod sequence_blocks;

@@ -22,7 +22,6 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
-use crate::transaction::clause_marks;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::Locks;
 use crate::transaction::named_statements::Listed;
@@ -82,8 +81,6 @@ pub(crate) struct ScopeCell {
     newest: RwLock<Option<Arc<Catalog>>>,
     /// What the statement under way has its queries read.
     pub(crate) ephemeral: Arc<EphemeralRelations>,
-    /// The locking clauses of the transaction's statements, by number.
-    pub(crate) locks: Mutex<clause_marks::Locks>,
     /// The session's, for functions that ask for them.
     settings: SharedSettings,
     /// Who has logged in; the template that sessions are cloned from has nobody.
@@ -140,7 +137,6 @@ impl ScopeCell {
             state: RwLock::default(),
             newest: RwLock::default(),
             ephemeral: Arc::default(),
-            locks: Mutex::default(),
             settings: SharedSettings::default(),
             login: None,
             database: FIRST_DATABASE.0,

@@ -22,7 +22,6 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::Permit;
 use crate::table::read_set::Reads;
 use crate::table::stored_keys::KeyRows;
-use crate::transaction::clause_marks::Lock;
 use crate::transaction::default_privileges::first_rights;
 use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
 use crate::transaction::locks::{Locks, OwnedLocks};
@@ -66,8 +65,6 @@ pub(crate) struct Transaction {
     pub(super) write_snapshot: Option<Lsn>,
     /// The statement under way reuses a cached snapshot, so it may read only what COMMIT certifies.
     at_hand: bool,
-    /// Rows that it locked, by locking clause.
-    pub(super) clause_locks: Vec<Arc<Lock>>,
     locks: Locks,
     /// Keeps them until its last copy is gone.
     _owned_locks: Option<Arc<OwnedLocks>>,
@@ -140,7 +137,6 @@ impl Transaction {
             writes: BTreeMap::new(),
             write_snapshot: None,
             at_hand: false,
-            clause_locks: vec![],
             locks: Locks::default(),
             _owned_locks: None,
             redefined: vec![],
@@ -408,20 +404,10 @@ impl Transaction {
         (self.isolation == Isolation::Serializable && !self.read_only).then(|| self.reads.clone())
     }
 
-    /// Takes note of a locking clause, whose rows are still to come.
-    pub(crate) fn lock(&mut self, lock: Arc<Lock>) {
-        self.write_snapshot.get_or_insert(self.view.lsn);
-        self.clause_locks.push(lock);
-    }
-
     /// True when there is something to commit.
     pub(crate) fn has_changes(&self) -> bool {
         let writes = self.writes.iter().any(|(id, write)| !write.is_empty() && !self.is_temp(*id));
-        !self.changes.is_empty()
-            || writes
-            || !self.notifications.is_empty()
-            || self.locks.are_certified()
-            || self.clause_locks.iter().any(|lock| !lock.is_empty())
+        !self.changes.is_empty() || writes || !self.notifications.is_empty() || self.locks.are_certified()
     }
 
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
@@ -644,8 +630,7 @@ impl Transaction {
 
     /// Whether any session could go on with it, and commit it: it is small, and has nothing but rows, none of them temporary.
     pub(crate) fn changes_few_rows_only(&self) -> bool {
-        let says_nothing =
-            self.notifications.is_empty() && self.said.is_empty() && self.clause_locks.is_empty() && !self.locks.are_certified();
+        let says_nothing = self.notifications.is_empty() && self.said.is_empty() && !self.locks.are_certified();
         let has_loaded = self.writes.values().any(|write| !write.segments.is_empty());
         self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded
     }

@@ -18,6 +18,7 @@ use crate::base::errors::datafusion_error;
 use crate::base::result::WireType;
 use crate::dml::response::Response;
 use crate::dml::subscript_assignments::SET_ITEM;
+use crate::planner::locking_clauses::limit_locked_rows;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::{inner, lasting};
 use crate::session::procedural::results::{Stepped, Streamed, names, outcome, wanted};
@@ -143,6 +144,14 @@ impl<'a> SessionHost<'a> {
     }
 }
 
+/// `SELECT … INTO … FOR UPDATE` locks only the rows that it reads: the first, or two with STRICT.
+fn locking_no_more(mut command: Command, rows_max: usize) -> Command {
+    if let (Command::Sql(statement), 1..) = (&mut command, rows_max) {
+        limit_locked_rows(statement, rows_max);
+    }
+    command
+}
+
 /// A text as one of a type that says how long it may be; `None` for other types. 22001 if more than blanks is too much.
 fn fitted(text: &Arc<str>, ty: SqlType) -> Result<Option<Arc<str>>, Error> {
     let (length, name) = match ty {
@@ -180,7 +189,7 @@ impl Host for SessionHost<'_> {
             if let Some(response) = self.run_again(query, &values).await {
                 return outcome(response?, rows_max).await;
             }
-            let running = self.respond(bound(query, &values));
+            let running = self.respond(bound(query, &values).map(|(command, origin)| (locking_no_more(command, rows_max), origin)));
             let response = running.await?;
             outcome(response, rows_max).await
         }

@@ -1,0 +1,176 @@
+//! Row handles: one value with all that a locking clause needs to lock a row, computed where the row is scanned.
+//!
+//! A handle is the id of the table, the id of the row, and the row's [key](super::row_locks::row_key) in Arrow's row format. So the rows of
+//! partitions with different keys pass through a union, a sort or a join in one column.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, BinaryViewBuilder};
+use arrow::datatypes::{DataType, Field, Schema};
+use arrow::record_batch::RecordBatch;
+use arrow::row::{RowConverter, SortField};
+use datafusion::common::Result;
+use datafusion::common::cast::as_int64_array;
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility};
+use quire_client::IfLocked;
+use quire_types::{TableDef, TableId};
+
+use crate::SqlError;
+use crate::syntax::tokens_locking::{LockWait, RowLock};
+use crate::table::page_reader::PageColumns;
+use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::row_locks::{FoundRows, row_key};
+use crate::transaction::scope::{Scope, ScopeCell};
+
+/// What the names of columns with handles begin with.
+pub(crate) const HANDLE_COLUMN: &str = "quire:lock:";
+
+/// The key by which a table's rows are locked, if it has one.
+pub(crate) fn locking_key(table: &TableDef) -> Result<Option<UniqueKey>, SqlError> {
+    let wanted = row_key(table);
+    let key = table.certain_keys().find(|(ordinal, ..)| Some(*ordinal) == wanted);
+    key.map(|(ordinal, name, columns)| UniqueKey::over(table, ordinal, name, columns)).transpose()
+}
+
+/// A handle, taken apart.
+#[derive(Clone, Copy)]
+pub(crate) struct RowHandle<'a> {
+    pub(crate) table: TableId,
+    pub(crate) row: u64,
+    key: &'a [u8],
+}
+
+impl RowHandle<'_> {
+    pub(crate) fn read(bytes: &[u8]) -> Option<RowHandle<'_>> {
+        let (table, rest) = bytes.split_first_chunk::<4>()?;
+        let (row, key) = rest.split_first_chunk::<8>()?;
+        Some(RowHandle { table: TableId(u32::from_le_bytes(*table)), row: u64::from_le_bytes(*row), key })
+    }
+}
+
+/// Locks rows by their handles, in the scope that they were found in.
+#[derive(Clone)]
+pub(crate) struct RowLocker {
+    pub(crate) lock: RowLock,
+    pub(crate) cell: Arc<ScopeCell>,
+    scope: Scope,
+}
+
+impl RowLocker {
+    pub(crate) fn new(lock: RowLock, cell: &Arc<ScopeCell>) -> RowLocker {
+        RowLocker { lock, cell: cell.clone(), scope: cell.get().without_own_rows() }
+    }
+
+    /// Locks rows of one table, like [`Scope::lock_as_asked`].
+    pub(crate) async fn lock_handles(&self, handles: &[RowHandle<'_>], enough: usize) -> Result<Vec<bool>, SqlError> {
+        let Some(first) = handles.first() else { return Ok(vec![]) };
+        let table = self.scope.catalog.tables.get(&first.table).ok_or_else(|| SqlError::internal("the table of a row to lock is gone"))?;
+        let ids: Vec<u64> = handles.iter().map(|handle| handle.row).collect();
+        let key = locking_key(table)?;
+        let keys = match &key {
+            Some(key) => Some((key, key_columns(table, key, handles)?)),
+            None => None,
+        };
+        self.scope.lock_as_asked(&FoundRows { table, ids: &ids, keys }, self.lock, enough, self.cell.source()).await
+    }
+}
+
+fn key_columns(table: &TableDef, key: &UniqueKey, handles: &[RowHandle<'_>]) -> Result<RecordBatch, SqlError> {
+    let fields: Vec<Field> =
+        key.positions.iter().map(|at| Field::new(&table.columns[*at].name, table.columns[*at].ty.arrow(), true)).collect();
+    let converter =
+        RowConverter::new(fields.iter().map(|field| SortField::new(field.data_type().clone())).collect()).map_err(arrow_error)?;
+    let parser = converter.parser();
+    let columns = converter.convert_rows(handles.iter().map(|handle| parser.parse(handle.key))).map_err(arrow_error)?;
+    RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(arrow_error)
+}
+
+impl Scope {
+    /// Locks rows in their order, as a locking clause asks, until it has enough. Says for each row that it has looked at whether it has
+    /// locked the row.
+    pub(crate) async fn lock_as_asked(
+        &self,
+        found: &FoundRows<'_>,
+        lock: RowLock,
+        enough: usize,
+        source: &PageColumns,
+    ) -> Result<Vec<bool>, SqlError> {
+        let if_locked = match lock.wait {
+            LockWait::Wait => IfLocked::Wait,
+            LockWait::NoWait => IfLocked::Fail,
+            LockWait::SkipLocked => return Box::pin(self.lock_free_rows(found, lock.mode, enough, source)).await,
+        };
+        let rows = found.ids.len().min(enough);
+        Box::pin(self.lock_rows(&found.slice(0, rows), lock.mode, if_locked, source)).await?;
+        Ok(vec![true; rows])
+    }
+}
+
+impl fmt::Debug for RowLocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RowLocker").field(&self.lock).finish()
+    }
+}
+
+/// All lockers of one plan have the same scope.
+impl PartialEq for RowLocker {
+    fn eq(&self, other: &Self) -> bool {
+        self.lock == other.lock
+    }
+}
+
+impl Eq for RowLocker {}
+
+impl Hash for RowLocker {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.lock.hash(state);
+    }
+}
+
+/// The function that makes the handles of a table's rows, from their ids and the columns of their [`locking_key`].
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct MakeHandles {
+    table: TableId,
+    pub(crate) locker: RowLocker,
+    signature: Signature,
+}
+
+impl MakeHandles {
+    pub(crate) fn new(table: TableId, locker: RowLocker) -> MakeHandles {
+        MakeHandles { table, locker, signature: Signature::variadic_any(Volatility::Immutable) }
+    }
+}
+
+impl ScalarUDFImpl for MakeHandles {
+    fn name(&self) -> &str {
+        "quire_row_handle"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(DataType::BinaryView)
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let columns = call.args.iter().map(|arg| arg.to_array(call.number_rows)).collect::<Result<Vec<ArrayRef>>>()?;
+        let (ids, key) = (as_int64_array(&columns[0])?, &columns[1..]);
+        let fields = key.iter().map(|column| SortField::new(column.data_type().clone())).collect();
+        let keys = if key.is_empty() { None } else { Some(RowConverter::new(fields)?.convert_columns(key)?) };
+        let (mut handles, mut bytes) = (BinaryViewBuilder::with_capacity(call.number_rows), Vec::<u8>::new());
+        for (at, id) in ids.values().iter().enumerate() {
+            bytes.clear();
+            bytes.extend_from_slice(&self.table.0.to_le_bytes());
+            bytes.extend_from_slice(&id.to_le_bytes());
+            if let Some(keys) = &keys {
+                bytes.extend_from_slice(keys.row(at).data());
+            }
+            handles.append_value(&bytes);
+        }
+        Ok(ColumnarValue::Array(Arc::new(handles.finish())))
+    }
+}
