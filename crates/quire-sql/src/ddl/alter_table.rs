@@ -1,7 +1,7 @@
 //! ALTER TABLE: which action does what, and how the result is put into the catalog.
 //!
 //! Most actions change the definition and nothing else: columns are matched by id, and one that came later reads as its default of
-//! then in rows that were stored before. A constraint is checked against the rows of the snapshot, and the commit asserts that none was
+//! then in rows that were stored before. A new constraint is checked against the rows of the snapshot, and the commit asserts that none was
 //! written since. Only a change of type that changes values, and a default that is not one value, write the rows again.
 
 use std::collections::BTreeSet;
@@ -19,6 +19,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::ddl::altered_children::check_inherited;
 use crate::ddl::altered_definition::Alteration;
+use crate::ddl::altered_rows::is_enforced;
 use crate::ddl::indexes::rename_index;
 use crate::ddl::policies::{self, PolicyOf};
 use crate::ddl::table_builder::NewTable;
@@ -450,9 +451,16 @@ impl StatementContext {
         for sequence in sequences {
             transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
         }
-        if origins.iter().zip(&def.constraints).any(|(origin, c)| origin.is_none() && matches!(c.kind, ConstraintKind::ForeignKey { .. })) {
-            transaction.touch_referenced("ALTER TABLE", &def)?;
+        let mut referenced = BTreeSet::new();
+        for (constraint, _) in def.constraints.iter().zip(&origins).filter(|(_, origin)| origin.is_none()) {
+            if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind
+                && *references != def.id
+                && !is_enforced(&def, constraint, transaction)
+            {
+                referenced.insert(*references);
+            }
         }
+        referenced.into_iter().try_for_each(|id| transaction.touch("ALTER TABLE", id))?;
         if def.is_partitioned() {
             // Its partitions have the rows.
             return transaction.redefine("ALTER TABLE", def, &origins);

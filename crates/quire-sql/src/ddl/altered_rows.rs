@@ -106,6 +106,7 @@ impl StatementContext {
     /// Looks at the rows for what the new definition asks of them, and records it.
     pub(crate) async fn check_rows(&mut self, mut new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
         let checked = !new.not_null.is_empty() || new.new_constraints().next().is_some();
+        let needs_unwritten = !new.not_null.is_empty() || new.new_constraints().any(|one| !is_enforced(&new.def, one, transaction));
         let mut parents = vec![];
         if checked {
             // What is to be found out must not be taken for granted by the planner.
@@ -120,7 +121,8 @@ impl StatementContext {
                 self.check_no_nulls(&new.def, *id, transaction).await?;
             }
             for constraint in new.new_constraints() {
-                parents.extend(self.check_constraint(&new.def, constraint, transaction).await?);
+                let parent = self.check_constraint(&new.def, constraint, transaction).await?;
+                parents.extend(parent.filter(|_| !is_enforced(&new.def, constraint, transaction)));
             }
         }
         for id in std::mem::take(&mut new.not_null) {
@@ -134,7 +136,7 @@ impl StatementContext {
         if widens_temporary && let Some(write) = transaction.written_to(id) {
             write.count_again(&self.engine.held_rows)?;
         }
-        if checked {
+        if needs_unwritten {
             transaction.write("ALTER TABLE", id, version)?.unwritten = true;
         }
         for parent in parents.into_iter().filter(|p| p.id != id) {
@@ -279,12 +281,19 @@ impl StatementContext {
     }
 }
 
+/// Whether the constraint is committed as NOT VALID. All who write to the table check their rows against it then, so VALIDATE CONSTRAINT
+/// has only the rows of its snapshot to check.
+pub(super) fn is_enforced(table: &TableDef, constraint: &ConstraintDef, transaction: &Transaction) -> bool {
+    let Some(committed) = transaction.view().catalog.tables.get(&table.id) else { return false };
+    committed.constraints.iter().any(|old| old.not_valid && old.name == constraint.name && old.kind == constraint.kind)
+}
+
 fn is_stored(column: &ColumnDef) -> bool {
     matches!(column.generated, Some(quire_types::Generated::Stored(_)))
 }
 
 /// What a statement that writes rows finds, in the words of one that alters their table.
-fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
+pub(super) fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
     let constraint = error.object.constraint.clone().unwrap_or_default();
     let column = error.object.column.as_ref().and_then(|name| def.columns.iter().find(|c| c.name == *name));
     match (error.code, column) {

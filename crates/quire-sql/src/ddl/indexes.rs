@@ -83,6 +83,9 @@ impl StatementContext {
         let rows = self.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
         let _shown = self.cell.showing(Progress::new(work, Some(table.id), rows));
         self.carry_out(alteration, transaction).await?;
+        if create.concurrently && create.unique {
+            Box::pin(self.catch_up_with_writers(table.id, transaction)).await?;
+        }
         if !table.inheritance.children.is_empty() && !is_only {
             self.pass_on_constraints(&table, transaction).await?;
         }

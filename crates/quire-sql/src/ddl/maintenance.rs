@@ -1,38 +1,46 @@
-//! Small statements: LOCK TABLE, VACUUM, ANALYZE, REINDEX, CLUSTER.
+//! VACUUM, ANALYZE, REINDEX and CLUSTER. They have no work to do here: they check names and rights, and wait for locks as in PostgreSQL.
 
-use datafusion::sql::sqlparser::ast::{Lock, LockTableMode};
-use quire_types::{Rights, RightsTarget};
+use std::sync::Arc;
+
+use quire_client::IfLocked;
+use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
+use crate::ddl::lock_waits::{missing, release};
 use crate::dml::response::Response;
+use crate::names::required_rights::Want;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, missing_relation, split};
 use crate::syntax::maintenance::{Cluster, Reindex, Reindexed, Vacuum};
+use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// LOCK TABLE. A snapshot keeps a reader's rows as they are, so the readers' locks hold by themselves; the writers' would promise
-    /// that others wait, and here the first to commit wins.
-    pub(crate) fn lock_tables(&mut self, lock: &Lock, transaction: &Transaction) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        for target in &lock.tables {
-            if resolver.find_table(&target.name)?.is_none() && resolver.find_view(&target.name)?.is_none() {
-                return Err(missing_relation(&target.name));
-            }
-        }
-        match lock.lock_mode {
-            Some(LockTableMode::AccessShare | LockTableMode::RowShare) => Ok(Response::Complete("LOCK TABLE".into())),
-            _ => Err(SqlError::unsupported("LOCK TABLE in a mode other than ACCESS SHARE and ROW SHARE")
-                .with_hint("Transactions that write the same rows or keys conflict at COMMIT; retry the one that fails.")),
-        }
-    }
+/// REINDEX CONCURRENTLY outwaits the table's holders in these modes, one phase after the other: first the writers, and then all who may
+/// use the old index, before it is retired and before it is dropped.
+const REINDEX_PHASES: [LockMode; 3] = [LockMode::Share, LockMode::AccessExclusive, LockMode::AccessExclusive];
 
+impl StatementContext {
     /// REINDEX. Indexes are in memory, and made of the rows when they are first used: names and their owner are checked.
-    pub(crate) fn reindex(&self, reindex: &Reindex, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) async fn reindex(&self, reindex: &Reindex, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let owned = self.reindexed(reindex, transaction)?;
         self.require(owned, Rights::OWNERSHIP, transaction)?;
+        let scope = transaction.scope();
+        let tables: Vec<Arc<TableDef>> = match owned {
+            RightsTarget::Relation(id) => {
+                scope.catalog.tables.get(&id).map(|table| with_partitions(&scope.catalog, table)).unwrap_or_default()
+            }
+            RightsTarget::Schema(id) => scope.catalog.tables.values().filter(|table| table.schema == id).cloned().collect(),
+            _ => scope.catalog.tables.values().cloned().collect(),
+        };
+        let (mode, phases) =
+            if reindex.is_concurrent { (LockMode::ShareUpdateExclusive, &REINDEX_PHASES[..]) } else { (LockMode::Share, &[][..]) };
+        for table in &tables {
+            self.lock_in_turn(&scope, table, mode, IfLocked::Wait).await?;
+            for phase in phases {
+                scope.locks.take(&missing(&scope, &[(table.id, *phase)]), IfLocked::Outwait, scope.view.lsn).await?;
+            }
+        }
         Ok(Response::Complete("REINDEX".into()))
     }
 
@@ -56,7 +64,7 @@ impl StatementContext {
     }
 
     /// CLUSTER: rows are sorted by the primary key anyway, and only by it. Names and their owner are checked.
-    pub(crate) fn cluster(&self, Cluster { table, index }: &Cluster, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) async fn cluster(&self, Cluster { table, index }: &Cluster, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let path = self.search_path();
         if let Some(name) = table {
             let table = self.resolver(transaction, &path).table(name)?;
@@ -65,20 +73,79 @@ impl StatementContext {
             if let Some(index) = index.filter(|index| !table.indexes().any(|(_, name, _)| name == index)) {
                 return Err(SqlError::new("42704", format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
             }
+            let scope = transaction.scope();
+            for table in with_partitions(&scope.catalog, &table) {
+                if self.owns(RightsTarget::Relation(table.id)) {
+                    self.lock_in_turn(&scope, &table, LockMode::AccessExclusive, IfLocked::Wait).await?;
+                }
+            }
         }
         Ok(Response::Complete("CLUSTER".into()))
     }
 
-    /// Storage compacts by itself, and the writers of segments keep statistics: names are checked.
-    pub(crate) fn vacuum(&self, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
-        let path = self.search_path();
+    /// VACUUM and ANALYZE. Storage compacts by itself, and the writers of segments keep statistics.
+    pub(crate) async fn vacuum(&mut self, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
+        let (path, scope, what) = (self.search_path(), transaction.scope(), vacuum.tag.to_lowercase());
         let resolver = self.resolver(transaction, &path);
+        let mut named = vec![];
         for (name, columns) in &vacuum.tables {
             let table = resolver.find_table(name)?.ok_or_else(|| missing_relation(name))?;
             if let Some(column) = columns.iter().map(fold).find(|column| table.column_index(column).is_none()) {
                 return Err(SqlError::new("42703", format!("column \"{column}\" of relation \"{}\" does not exist", table.name)));
             }
+            named.push(table);
+        }
+        let owns_database = self.owns(RightsTarget::Database(scope.catalog.database));
+        for whole in &named {
+            for table in with_partitions(&scope.catalog, whole) {
+                if !owns_database && !self.owns(RightsTarget::Relation(table.id)) {
+                    self.notice("WARNING", "01000", format!("skipping \"{}\" --- only table or database owner can {what} it", table.name));
+                } else if let Some((code, why)) = self.lock_for_vacuum(vacuum, &scope, &table).await?.filter(|_| table.id == whole.id) {
+                    self.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
+                }
+            }
         }
         Ok(Response::Complete(vacuum.tag.into()))
     }
+
+    /// Gives the SQLSTATE and the reason if the table is skipped.
+    async fn lock_for_vacuum(
+        &self,
+        vacuum: &Vacuum,
+        scope: &Scope,
+        table: &Arc<TableDef>,
+    ) -> Result<Option<(&'static str, &'static str)>, SqlError> {
+        let mode = if vacuum.is_full { LockMode::AccessExclusive } else { LockMode::ShareUpdateExclusive };
+        match self.lock_in_turn(scope, table, mode, if vacuum.skips_locked { IfLocked::Fail } else { IfLocked::Wait }).await {
+            Err(error) if vacuum.skips_locked && error.code == "55P03" => return Ok(Some(("55P03", "lock not available"))),
+            locked => locked?,
+        }
+        if vacuum.analyzes && !table.stands_alone() {
+            // ANALYZE reads the tables below, and waits for them also with SKIP_LOCKED.
+            for below in scope.catalog.descendants(table) {
+                self.lock_in_turn(scope, &below, LockMode::AccessShare, IfLocked::Wait).await?;
+            }
+        }
+        let is_gone = scope.locks.newest(scope.view.lsn).is_some_and(|newest| !newest.catalog.tables.contains_key(&table.id));
+        Ok((is_gone && scope.is_shared(table.id)).then_some(("42P01", "relation no longer exists")))
+    }
+
+    /// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so a lock that
+    /// keeps others out is released at once.
+    async fn lock_in_turn(&self, scope: &Scope, table: &TableDef, mode: LockMode, if_locked: IfLocked) -> Result<(), SqlError> {
+        let wanted = missing(scope, &[(table.id, mode)]);
+        scope.locks.take(&wanted, if_locked, scope.view.lsn).await?;
+        if !self.is_in_block && !mode.is_weak() {
+            release(scope, &wanted);
+        }
+        Ok(())
+    }
+
+    fn owns(&self, target: RightsTarget) -> bool {
+        self.allows(&[Want::whole(target, Rights::OWNERSHIP)]).is_ok()
+    }
+}
+
+fn with_partitions(catalog: &Catalog, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
+    if table.is_partitioned() { catalog.descendants(table) } else { vec![table.clone()] }
 }

@@ -1,7 +1,6 @@
 //! Which table is whose parent: CREATE TABLE, DROP TABLE, ATTACH and DETACH PARTITION, INHERIT and NO INHERIT.
 //!
-//! Parent and child know each other, and both get a new version when that changes: who has planned a change of their rows must plan it again, and of
-//! two who change a table's partitions at once one fails.
+//! Parent and child know each other, and both get a new version when that changes: who has planned a change of their rows must plan it again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -16,6 +16,7 @@ impl StatementContext {
         let path = self.search_path();
         let wants = required_rights::of_pg(statement, &self.resolver(transaction, &path))?;
         self.allow(&wants, transaction).await?;
+        Box::pin(self.lock_for_pg(statement, transaction)).await?;
         match statement {
             PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(self.call_procedure(call, transaction)).await,
             PgStatement::Trigger(trigger) => self.change_trigger(trigger, transaction),
@@ -41,10 +42,10 @@ impl StatementContext {
             PgStatement::DropIndexes(drop) => self.drop_indexes(drop, transaction),
             PgStatement::AlterIndex { name, if_exists, action } => self.alter_index(name, *if_exists, action, transaction),
             PgStatement::AlterView(alter) => Box::pin(self.alter_view(alter, transaction)).await,
-            PgStatement::Reindex(reindex) => self.reindex(reindex, transaction),
+            PgStatement::Reindex(reindex) => Box::pin(self.reindex(reindex, transaction)).await,
             PgStatement::AttachIndex { index, partition } => self.attach_index(index, partition, transaction),
-            PgStatement::Cluster(cluster) => self.cluster(cluster, transaction),
-            PgStatement::Vacuum(vacuum) => self.vacuum(vacuum, transaction),
+            PgStatement::Cluster(cluster) => Box::pin(self.cluster(cluster, transaction)).await,
+            PgStatement::Vacuum(vacuum) => Box::pin(self.vacuum(vacuum, transaction)).await,
             PgStatement::Extension(extension) => self.change_extension(extension, transaction),
             // What is acknowledged is durable: there is nothing to flush.
             PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),

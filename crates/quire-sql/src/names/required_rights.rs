@@ -71,12 +71,6 @@ pub(crate) fn wants(statement: &Statement, resolver: &Resolver<'_>) -> Result<Ve
             }
         }
         Statement::Explain { statement, .. } => return self::wants(statement, resolver),
-        Statement::Lock(lock) => {
-            let any_of = Rights::SELECT | Rights::INSERT | Rights::UPDATE | Rights::DELETE | Rights::TRUNCATE;
-            for target in &lock.tables {
-                wants.extend(relation(&target.name, resolver)?.map(|on| Want::whole(on, any_of)));
-            }
-        }
         Statement::Truncate(truncate) => {
             // CASCADE asks by itself for the tables that it adds.
             for target in &truncate.table_names {

@@ -9,6 +9,7 @@ use quire_kit::cancel;
 
 use crate::SqlError;
 use crate::base::result::ParamValue;
+use crate::ddl::lock_waits::is_of_rows;
 use crate::ddl::policies::changes_policies;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;
@@ -200,6 +201,9 @@ impl Session {
         let mut statement = self.statement.resolve(statement)?;
         let wants = self.statement.authorize(&statement, transaction).await?;
         let locks_rows = self.statement.begin_locking(&statement, &wants, transaction).await?;
+        if !is_of_rows(&statement) {
+            Box::pin(self.statement.lock_for_definition(&statement, transaction)).await?;
+        }
         self.statement.lock_used_tables(&wants).await?;
         if is_kept(&statement) {
             self.statement.settle(&mut statement, &self.statement.statement_home())?;
@@ -220,7 +224,7 @@ impl Session {
                 self.once_locked(response, locks_rows).await
             }
             Statement::Declare { stmts } => self.declare(stmts, locks_rows).await,
-            Statement::Lock(lock) => self.statement.lock_tables(&lock, transaction),
+            Statement::Lock(lock) => Box::pin(self.statement.lock_tables(&lock, transaction)).await,
             Statement::Explain { .. } => explain::explain(self, statement, transaction).await,
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
                 let written = self.statement.change(statement, None, transaction).await?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::View;
@@ -63,7 +64,8 @@ impl Session {
             } else {
                 transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
             }
-            transaction.queried = true;
+            // As in PostgreSQL, a transaction can lock its tables before it takes its snapshot.
+            transaction.queried |= !matches!(job, Job::Statement(statement) if matches!(**statement, Statement::Lock(_)));
         }
         let response = self.attempts(job, transaction).await?;
         transaction.may_restart = outer_may_restart;

@@ -1,4 +1,4 @@
-//! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options are checked, and make no difference here.
+//! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options are checked; only those that decide about locks make a difference here.
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::Token;
@@ -15,6 +15,9 @@ use crate::syntax::words::is;
 pub(crate) struct Vacuum {
     /// Which of the two.
     pub(crate) tag: &'static str,
+    pub(crate) is_full: bool,
+    pub(crate) analyzes: bool,
+    pub(crate) skips_locked: bool,
     /// With the columns that are named of each.
     pub(crate) tables: Vec<(ObjectName, Vec<Ident>)>,
 }
@@ -80,13 +83,19 @@ impl Reindex {
 pub(super) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
     let tag = if reader.is(VACUUM) { VACUUM } else { "ANALYZE" };
     reader.at += 1;
-    options(reader, tag, if tag == VACUUM { OF_VACUUM } else { OF_ANALYZE })?;
-    while ["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE", "TABLE"].iter().any(|option| reader.word(option)) {}
+    let mut enabled = options(reader, tag, if tag == VACUUM { OF_VACUUM } else { OF_ANALYZE })?;
+    while let Some(word) =
+        ["full", "freeze", "verbose", "analyze", "analyse", "table"].into_iter().find(|word| reader.word(&word.to_uppercase()))
+    {
+        enabled.push(word);
+    }
+    let (is_full, skips_locked) = (tag == VACUUM && enabled.contains(&"full"), enabled.contains(&"skip_locked"));
+    let analyzes = tag != VACUUM || enabled.contains(&"analyze") || enabled.contains(&"analyse");
     let table = |reader: &mut Reader<'_>| {
         let name = reader.name()?;
         Ok((name, if is(reader.next(), &Token::LParen) { reader.in_parentheses(Reader::ident)? } else { vec![] }))
     };
-    Ok(Vacuum { tag, tables: if reader.next().is_some() { reader.list(table)? } else { vec![] } })
+    Ok(Vacuum { tag, is_full, analyzes, skips_locked, tables: if reader.next().is_some() { reader.list(table)? } else { vec![] } })
 }
 
 /// `REINDEX (VERBOSE) TABLE CONCURRENTLY t`

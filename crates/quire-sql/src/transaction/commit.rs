@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quire_client::View;
-use quire_types::{CatalogChange, Commit, EarlierVersions, Isolation, TableDef, TableId, TableRead, TxnId, WriteCheckedAt};
+use quire_types::{CatalogChange, Commit, EarlierVersions, Isolation, TableDef, TableId, TableRead, TableWrite, TxnId, WriteCheckedAt};
 
 use crate::SqlError;
 use crate::transaction::deferred_checks::Waiting;
@@ -22,7 +22,8 @@ impl Transaction {
     pub(crate) fn to_commit(&self) -> Result<Commit, SqlError> {
         let has_locks = self.locks().owner().is_some();
         let writes = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
-        let writes = writes.map(|(id, write)| write.to_write(*id, has_locks)).collect::<Result<Vec<_>, _>>()?;
+        let mut writes = writes.map(|(id, write)| write.to_write(*id, has_locks)).collect::<Result<Vec<_>, _>>()?;
+        self.certify_locked_tables(&mut writes);
         let state = self.locks().state();
         let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
         state.iter().for_each(|state| state.rows.add_clauses(&mut reads, |id| self.writes.get(&id).map(|write| write.deleted.clone())));
@@ -54,6 +55,30 @@ impl Transaction {
             }),
         }
         Ok(commit)
+    }
+
+    /// LOCK TABLE keeps writers out of these tables from now on. A writer may have lost its locks, so the log certifies that too.
+    pub(crate) fn keep_unwritten(&mut self, tables: impl Iterator<Item = TableId>) {
+        let granted_at = self.locks().newest(self.view().lsn).map_or(self.view().lsn, |newest| newest.lsn);
+        for table in tables.filter(|_| !self.read_only) {
+            self.locked_tables.entry(table).or_insert(granted_at);
+        }
+    }
+
+    /// Adds that claim to the writes, which are in the order of their tables' ids.
+    fn certify_locked_tables(&self, writes: &mut Vec<TableWrite>) {
+        for (id, granted_at) in &self.locked_tables {
+            let Some(table) = self.catalog().tables.get(id) else { continue };
+            // A transaction with one snapshot may have taken it after the lock, and depends on nothing earlier.
+            let since = if self.is_repeatable() { self.view().lsn.max(*granted_at) } else { *granted_at };
+            let at = writes.partition_point(|write| write.table < *id);
+            if writes.get(at).is_none_or(|write| write.table != *id) {
+                writes.insert(at, TableWrite { table: *id, version: table.version, ..TableWrite::default() });
+            }
+            let write = &mut writes[at];
+            write.unwritten = true;
+            write.checked_at.table = Some(write.checked_at.table.map_or(since, |checked_at| checked_at.min(since)));
+        }
     }
 
     /// A foreign key or an exclusion constraint of a table has looked at these keys.

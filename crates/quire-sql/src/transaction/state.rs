@@ -70,6 +70,8 @@ pub(crate) struct Transaction {
     _owned_locks: Option<Arc<OwnedLocks>>,
     /// Relations that the statement under way has redefined or dropped, and the mode in which that needs them locked.
     redefined: Vec<(TableId, LockMode)>,
+    /// Tables that LOCK TABLE keeps writers out of, each with the LSN of the view that came with its lock.
+    pub(super) locked_tables: BTreeMap<TableId, Lsn>,
     /// What foreign keys and exclusion constraints have looked at, in case that has to be checked again.
     pub(crate) checked: OrdMap<Key, Waiting>,
     /// It has decided by ON CONFLICT whether to insert a row.
@@ -140,6 +142,7 @@ impl Transaction {
             locks: Locks::default(),
             _owned_locks: None,
             redefined: vec![],
+            locked_tables: BTreeMap::new(),
             checked: OrdMap::new(),
             has_upserted: false,
             reads: Arc::default(),
@@ -241,7 +244,7 @@ impl Transaction {
             self.writes.iter_mut().filter(|(_, write)| (write.truncate || write.unwritten) && write.table_checked_at.is_none())
         {
             write.table_checked_at = Some(checked_at);
-            tables.push((*id, if write.truncate { LockMode::Exclusive } else { LockMode::Share }, true));
+            tables.push((*id, if write.truncate { LockMode::AccessExclusive } else { LockMode::Share }, true));
         }
         // The strongest first: two transactions that each upgrade a lock would wait for each other.
         tables.sort_by_key(|(_, mode, _)| std::cmp::Reverse(*mode));
@@ -436,10 +439,12 @@ impl Transaction {
         match &mut change {
             CatalogChange::CreateTable(new) => new.earlier = EarlierVersions::default(),
             CatalogChange::ReplaceTable(new) => {
-                new.earlier = self.catalog.tables.get(&new.id).map(|old| old.earlier_versions_after(new)).unwrap_or_default();
+                let old = self.catalog.tables.get(&new.id);
+                new.earlier = old.map(|old| old.earlier_versions_after(new)).unwrap_or_default();
                 // The weakest mode that keeps out those whose commits the new version would fail, and others who define the table.
                 let mode = match new.earlier {
                     EarlierVersions { reads: 0, .. } => LockMode::AccessExclusive,
+                    _ if old.is_some_and(|old| gains_partition(old, new)) => LockMode::ShareUpdateExclusive,
                     EarlierVersions { writes: 0, .. } => LockMode::ShareRowExclusive,
                     _ => LockMode::ShareUpdateExclusive,
                 };
@@ -646,6 +651,13 @@ impl Transaction {
 /// The transaction's own rows under another definition of their table.
 fn widened(def: &TableDef, batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, SqlError> {
     batches.iter().map(|batch| widen(def, batch.clone()).map_err(scan_error)).collect()
+}
+
+/// Whether a new version adds a partition or puts the partitions in order. Writers may go on meanwhile: a partitioned table has no rows of
+/// its own, and its default partition gets a new version too.
+fn gains_partition(old: &TableDef, new: &TableDef) -> bool {
+    let (before, after) = (&old.inheritance.children, &new.inheritance.children);
+    old.is_partitioned() && before != after && before.len() <= after.len()
 }
 
 /// Databases share roles and memberships.
