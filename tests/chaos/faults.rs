@@ -13,6 +13,8 @@ use crate::schedule::Fault;
 const LINK_BYTES_PER_SECOND: u64 = 120 << 20;
 /// Longer than the group needs to elect another leader, and than any connection may be silent.
 const HANGS_MAX: u64 = 6000;
+/// After so many of a hundred requests for locks, the leader forgets the locks of the asking transaction.
+const FORGET_LOCKS_PERCENT: &str = "5";
 /// How a storage node ends that was removed.
 const REMOVED: i32 = 4;
 /// What it says when it was started with changed bytes in its log: an ERROR.
@@ -28,6 +30,7 @@ impl World {
     pub(crate) async fn begin(seal_rows: u64) -> Result<World> {
         let cluster = Cluster::builder().spare_nodes(1).linked(LINK_BYTES_PER_SECOND);
         let cluster = cluster.storage_flag("--seal-rows", &seal_rows.to_string()).storage_flag("--seal-age", "1s");
+        let cluster = cluster.storage_flag("--forget-locks", FORGET_LOCKS_PERCENT);
         let cluster = cluster.allow_log("\"level\":\"WARN\"").allow_log(DAMAGED).start().await?;
         Ok(World { cluster })
     }

@@ -7,7 +7,8 @@
 //!
 //! The oracle: a transaction that was acknowledged is there whole, one that failed with an error is not there at all, and one whose
 //! outcome was never learnt is there whole or not at all, on every node alike. Nothing is there twice. Beside it, histories of transactions
-//! that read and write the same lists must have an explanation (`quire_tests::history`), whatever was killed.
+//! that read and write the same lists must have an explanation (`quire_tests::history`), whatever was killed. The leader also
+//! forgets locks at random, and transactions that rely on locks must show no anomaly (`quire_tests::workload::tickets`).
 
 mod client;
 mod faults;
@@ -66,6 +67,7 @@ async fn explain(seed: u64, duration: Duration) -> Result<()> {
     let addresses = world.cluster.addresses();
     workload::make_lists(&addresses[0]).await?;
     workload::make_counter(&addresses[0]).await?;
+    workload::make_tickets(&addresses[0]).await?;
     let clients = |isolation, count, expected| Clients { addresses: addresses.clone(), count, seed, isolation, expected };
     let stop = Stop::default();
     let mut histories = JoinSet::new();
@@ -74,17 +76,22 @@ async fn explain(seed: u64, duration: Duration) -> Result<()> {
     let mut counters = JoinSet::new();
     let (counting, given) = (clients("READ COMMITTED", 2, client::EXPECTED), stop.clone());
     counters.spawn(async move { workload::counter(&counting, given).await });
+    let mut tickets = JoinSet::new();
+    let (drawing, given) = (clients("READ COMMITTED", CLIENTS, client::EXPECTED), stop.clone());
+    tickets.spawn(async move { workload::tickets(&drawing, given).await });
 
     world.disturb(Random::new(seed, 0), &Tally::default(), duration).await?;
     tokio::time::sleep(CALM).await;
     stop.store(true, Ordering::Relaxed);
     let history = histories.join_next().await.context("nobody wrote")???;
     let counted = counters.join_next().await.context("nobody counted")???;
+    let drawn = tickets.join_next().await.context("nobody drew tickets")???;
     let told = |what: Told| history.iter().filter(|t| t.told == what).count();
     let (committed, failed, nothing) = (told(Told::Committed), told(Told::Failed), told(Told::Nothing));
-    println!("{committed} committed, {failed} failed, {nothing} unknown; counted to {counted}");
+    println!("{committed} committed, {failed} failed, {nothing} unknown; counted to {counted}; {drawn:?}");
     history::check(&history, Promise::Serializable)?;
     ensure!(committed > 20, "only {committed} transactions committed");
+    ensure!(drawn.committed > 20, "only {} tickets were drawn", drawn.committed);
     world.cluster.stop().await
 }
 

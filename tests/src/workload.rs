@@ -1,6 +1,6 @@
 //! Clients that hop between compute nodes, and what they were told: histories for [`crate::history`], and sums, counters and queues.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,6 +12,13 @@ use crate::history::{Op, Told, Transaction};
 use crate::pg::{Answer, PgError, Protocol, Session};
 use crate::random::Random;
 
+mod tickets;
+pub use tickets::{Drawn, make_tickets, tickets};
+
+/// Errors that transactions may get when they meet: a serialization failure, and a deadlock.
+const CONFLICTS: &[&str] = &["40001", "40P01"];
+/// Clients lock rows in any order, so deadlocks are frequent. The default of a second for each would take most of a test's time.
+const FIND_DEADLOCKS_SOON: &str = "SET deadlock_timeout = '20ms'";
 /// A node that was killed is back by then.
 const BACK_WITHIN: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
@@ -34,7 +41,7 @@ pub struct Clients {
     pub seed: u64,
     /// `BEGIN ISOLATION LEVEL …`.
     pub isolation: &'static str,
-    /// Errors that clients go on after, beside 40001.
+    /// Errors that clients go on after, beside 40001 and 40P01.
     pub expected: &'static [&'static str],
 }
 
@@ -46,6 +53,10 @@ struct Client {
     addresses: Vec<String>,
     sessions: Vec<Option<Session>>,
     expected: &'static [&'static str],
+    /// Violations of constraints that the transaction under way may run into.
+    violations: &'static [&'static str],
+    /// The errors that the client has got, by SQLSTATE.
+    errors: BTreeMap<String, u64>,
     random: Random,
 }
 
@@ -63,6 +74,8 @@ impl Client {
             sessions: clients.addresses.iter().map(|_| None).collect(),
             addresses: clients.addresses.clone(),
             expected: clients.expected,
+            violations: &[],
+            errors: BTreeMap::new(),
             random: Random::new(clients.seed, number),
         }
     }
@@ -77,7 +90,7 @@ impl Client {
             let address = self.addresses[node].clone();
             let opening = async {
                 loop {
-                    match Session::open(&address).await {
+                    match open(&address).await {
                         Ok(session) => return session,
                         Err(_) => tokio::time::sleep(POLL).await,
                     }
@@ -93,7 +106,8 @@ impl Client {
     async fn run(&mut self, node: usize, sql: &str) -> Result<std::result::Result<Answer, Trouble>> {
         match self.session(node).await?.run(Protocol::Simple, sql).await {
             Ok(answer) => Ok(Ok(answer)),
-            Err(PgError::Server(report)) if report.code == "40001" || self.expected.contains(&report.code.as_str()) => {
+            Err(PgError::Server(report)) if [CONFLICTS, self.violations, self.expected].concat().contains(&report.code.as_str()) => {
+                *self.errors.entry(report.code.clone()).or_default() += 1;
                 Ok(Err(Trouble::Refused(report.code)))
             }
             Err(PgError::Server(report)) => bail!("{sql}: {report:?}"),
@@ -131,6 +145,12 @@ impl Client {
             _ => Told::Nothing,
         })
     }
+}
+
+async fn open(address: &str) -> std::result::Result<Session, PgError> {
+    let mut session = Session::open(address).await?;
+    session.run(Protocol::Simple, FIND_DEADLOCKS_SOON).await?;
+    Ok(session)
 }
 
 fn value(answer: &Answer) -> Option<String> {
@@ -210,6 +230,7 @@ async fn on_lists(client: &mut Client, node: usize, isolation: &str, turn: u64, 
     if client.run(node, &format!("BEGIN ISOLATION LEVEL {isolation}")).await?.is_err() {
         return Ok(Told::Failed);
     }
+    client.violations = &[];
     let mut id = None;
     let (first_list, count) = (turn / ERA * LISTS, client.random.between(1, 4));
     for nth in 0..count {
@@ -266,6 +287,8 @@ async fn read_all(client: &mut Client, node: usize, ops: &mut Vec<Op>) -> Done {
 async fn append(client: &mut Client, node: usize, list: u64, number: u64, ops: &mut Vec<Op>) -> Done {
     // Half of them look first, and half rely on the key to be taken or free.
     let sql = if client.random.between(0, 1) == 0 {
+        // Another transaction may insert the list after the look.
+        client.violations = &["23505"];
         match read_one(client, node, list, ops).await? {
             Ok(true) => format!("UPDATE lists SET v = v || ',{number}' WHERE k = {list}"),
             Ok(false) => format!("INSERT INTO lists VALUES ({list}, ',{number}')"),

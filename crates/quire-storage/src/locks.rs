@@ -123,6 +123,8 @@ struct Owner {
     commits: u32,
     /// It ends when the last of those commits is decided.
     has_ended: bool,
+    /// The table has forgotten locks that the owner believes it holds.
+    has_lost_locks: bool,
 }
 
 impl LockTable {
@@ -140,6 +142,11 @@ impl LockTable {
 
     pub(crate) fn knows(&self, owner: OwnerId) -> bool {
         self.owners.contains_key(&owner)
+    }
+
+    /// Whether an owner is known, and holds all the locks that it has not released.
+    pub(crate) fn has_its_locks(&self, owner: OwnerId) -> bool {
+        self.owners.get(&owner).is_some_and(|owner| !owner.has_lost_locks)
     }
 
     pub(crate) fn waits(&self, owner: OwnerId) -> bool {
@@ -253,6 +260,15 @@ impl LockTable {
             && let Some(held) = known.holds.last().copied().filter(|(taken_at, ..)| *taken_at >= mark)
         {
             known.holds.pop_last();
+            self.remove_hold(owner, held);
+        }
+    }
+
+    /// Drops an owner's locks without telling the owner, for tests. A wait of the owner goes on.
+    pub(crate) fn forget(&mut self, owner: OwnerId) {
+        let Some(known) = self.owners.get_mut(&owner).filter(|known| known.commits == 0) else { return };
+        known.has_lost_locks |= !known.holds.is_empty();
+        for held in std::mem::take(&mut known.holds) {
             self.remove_hold(owner, held);
         }
     }

@@ -171,7 +171,7 @@ impl StorageNode {
             arrived: Arc::default(),
             space: space.clone(),
         };
-        let locks = LockService::new(replica.clone());
+        let locks = LockService::new(replica.clone(), options.forget_locks_percent);
         let changes = Changes::new(replica.clone(), reach.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(

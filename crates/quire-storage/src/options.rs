@@ -40,4 +40,6 @@ pub struct StorageOptions {
     pub keep: KeepOptions,
     /// When commits wait for sealing and compaction.
     pub pressure: PressureOptions,
+    /// For tests: after so many of a hundred requests for locks, the leader silently forgets all locks of the asking transaction.
+    pub forget_locks_percent: u8,
 }

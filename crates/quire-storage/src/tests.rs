@@ -85,6 +85,7 @@ fn members(dir: &Path, size: u64) -> Vec<Member> {
             compact: CompactOptions::default(),
             keep: KeepOptions::default(),
             pressure: PressureOptions::default(),
+            forget_locks_percent: 0,
         };
         members.push(Member { node: None, shutdown: Shutdown::new(), options });
     }

@@ -121,6 +121,9 @@ pub(crate) struct Storage {
     pub(crate) seal: Seal,
     #[command(flatten)]
     pub(crate) upkeep: Upkeep,
+    /// For tests: the share of requests for locks after which the leader forgets the transaction's locks
+    #[arg(long, hide = true, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub(crate) forget_locks: u8,
 }
 
 /// When rows of the log become segments.

@@ -172,6 +172,7 @@ fn storage_options(args: &Dev, data_dir: &Path, nodes: &[NodeId]) -> anyhow::Res
         compact: CompactOptions::default(),
         keep: storage::keep_options(args.upkeep),
         pressure: storage::pressure_options(args.upkeep),
+        forget_locks_percent: 0,
     });
     Ok(options.collect())
 }

@@ -151,5 +151,6 @@ fn options(args: Storage) -> anyhow::Result<StorageOptions> {
         compact: CompactOptions::default(),
         keep: keep_options(args.upkeep),
         pressure: pressure_options(args.upkeep),
+        forget_locks_percent: args.forget_locks,
     })
 }

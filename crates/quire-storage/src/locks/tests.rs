@@ -212,3 +212,14 @@ fn a_session_has_no_more_advisory_locks_than_it_may() {
     assert_eq!([locks.take(1, advisory(-1), Exclusive), locks.take(1, advisory(0), Share)], [Full, Granted]);
     assert_eq!(locks.take(2, advisory(-1), Exclusive), Granted);
 }
+
+#[test]
+fn an_owner_whose_locks_are_forgotten_goes_on_waiting_and_never_has_its_locks_again() {
+    let mut locks = Locks::new();
+    assert_eq!([locks.take(1, row(1), Update), locks.take(2, row(2), Update)], [Granted, Granted]);
+    assert_eq!([locks.take(1, row(2), Update), locks.take(3, row(1), Update)], [Waits, Waits]);
+    locks.0.forget(owner(1));
+    assert_eq!(locks.events(), "granted 3");
+    assert_eq!(locks.end(2), "granted 1");
+    assert!(!locks.0.has_its_locks(owner(1)) && locks.0.has_its_locks(owner(3)));
+}

@@ -42,6 +42,8 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub(crate) struct LockService {
     replica: Arc<Replica>,
     state: Arc<Mutex<State>>,
+    /// See [`crate::StorageOptions::forget_locks_percent`].
+    forget_percent: u8,
 }
 
 #[derive(Default)]
@@ -131,8 +133,8 @@ impl State {
 }
 
 impl LockService {
-    pub(crate) fn new(replica: Arc<Replica>) -> LockService {
-        LockService { replica, state: Arc::default() }
+    pub(crate) fn new(replica: Arc<Replica>, forget_percent: u8) -> LockService {
+        LockService { replica, state: Arc::default(), forget_percent }
     }
 
     /// Ends all locks when this node does not lead any more or stops, and those of a compute node that is silent.

@@ -6,10 +6,14 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_proto::v1;
 use quire_proto::v1::admin_client::AdminClient;
+use quire_proto::v1::lock_answer::Status as LockStatus;
+use quire_proto::v1::lock_event::Event;
+use quire_proto::v1::lock_operation::Operation;
+use quire_proto::v1::locks_client::LocksClient;
 use quire_proto::v1::storage_client::StorageClient;
 use quire_storage::simulation::{Line, MESSAGE_BYTES_MAX};
-use quire_types::{Commit, Lsn, Outcome, TxnId};
-use tonic::{Code, Status};
+use quire_types::{Commit, LockMode, LockName, Lsn, Outcome, TxnId};
+use tonic::{Code, Status, Streaming};
 
 use super::network::{Name, Network};
 
@@ -19,6 +23,23 @@ const ANSWER_MAX: Duration = Duration::from_secs(8);
 const GIVE_UP: Duration = Duration::from_secs(30);
 /// Between two questions, at most.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// The one transaction of a connection for locks.
+const OWNER: v1::LockOwner = v1::LockOwner { number: 1, session: 0, pid: 0 };
+
+/// A lock that the leader has granted. It ends with its commit, or when this value is dropped.
+pub(super) struct HeldLock {
+    connection: u64,
+    _events: Streaming<v1::LockEvent>,
+    /// A snapshot from after the grant.
+    pub(super) lsn: Lsn,
+}
+
+impl HeldLock {
+    pub(super) fn for_commit(&self, are_needed: bool) -> v1::CommitLocks {
+        v1::CommitLocks { connection: self.connection, owner: Some(OWNER), are_needed, locks_keys: false }
+    }
+}
 
 /// One of them.
 pub(super) struct Client {
@@ -74,12 +95,51 @@ impl Client {
 
     /// What became of a commit, if anybody says it.
     pub(super) async fn commit(&mut self, log: &str, commit: &Commit) -> Option<Outcome> {
-        let request = v1::CommitRequest { log_id: log.to_string(), commits: vec![commit.into()], ..Default::default() };
+        self.commit_holding(log, commit, vec![]).await
+    }
+
+    /// Like [`Client::commit`], with the locks of the transaction, if it has any.
+    pub(super) async fn commit_holding(&mut self, log: &str, commit: &Commit, locks: Vec<v1::CommitLocks>) -> Option<Outcome> {
+        let request = v1::CommitRequest { log_id: log.to_string(), commits: vec![commit.into()], locks, ..Default::default() };
         let reply = self.ask(|line| {
             let request = request.clone();
             async move { Ok(storage(line).commit(request).await?.into_inner()) }
         });
         reply.await.map(|mut reply| reply.outcomes.remove(0).try_into().unwrap())
+    }
+
+    /// Opens a connection for locks, and waits for one lock. `None` when the connection is lost or the wait is too long.
+    pub(super) async fn lock(&mut self, log: &str, known: Lsn, name: LockName) -> Option<HeldLock> {
+        let opened = self.ask(|line| async move { Ok(LocksClient::new(line).connect(v1::ConnectRequest {}).await?.into_inner()) });
+        let mut events = opened.await?;
+        // Number 0 says that the log's level is not raised yet.
+        let Event::Connected(connection @ 1..) = next_event(&mut events).await? else { return None };
+        let owner = Some(v1::LockOwner { session: connection, ..OWNER });
+        let take = v1::TakeLocks { request: 1, owner, locks: vec![(name, LockMode::Update).into()], ..Default::default() };
+        let operations = vec![v1::LockOperation { operation: Some(Operation::Take(take)) }];
+        let locks = Some(v1::LockOperations { connection, sequence: 1, operations });
+        let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, locks, ..Default::default() };
+        let last_part = self.ask(|line| {
+            let request = request.clone();
+            async move {
+                let mut parts = storage(line).snapshot(request).await?.into_inner();
+                let mut last = None;
+                while let Some(part) = parts.message().await? {
+                    last = Some(part);
+                }
+                Ok(last)
+            }
+        });
+        let last_part = last_part.await??;
+        let mut lsn = Lsn(last_part.lsn);
+        let status = last_part.locks?.answers[0].status();
+        if status != LockStatus::Done {
+            assert_eq!(status, LockStatus::Queued);
+            let event = next_event(&mut events).await?;
+            assert!(matches!(&event, Event::Answer(answer) if answer.status() == LockStatus::Done), "{event:?}");
+            lsn = self.snapshot(log, lsn).await?.1;
+        }
+        Some(HeldLock { connection, _events: events, lsn })
     }
 
     /// Where the log is now, and its name, for one who knows it up to `known`.
@@ -127,6 +187,10 @@ impl Client {
             clock::sleep(PAUSE).await;
         }
     }
+}
+
+async fn next_event(events: &mut Streaming<v1::LockEvent>) -> Option<Event> {
+    clock::timeout(ANSWER_MAX, events.message()).await.ok()?.ok()??.event
 }
 
 fn storage(line: Line) -> StorageClient<Line> {

@@ -116,6 +116,7 @@ impl Group {
             compact: CompactOptions::default(),
             keep: KeepOptions { retention: RETENTION, ..KeepOptions::default() },
             pressure: PressureOptions::default(),
+            forget_locks_percent: 5,
         }
     }
 

@@ -14,7 +14,7 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_objects::Objects;
 use quire_storage::simulation;
-use quire_types::{CatalogChange, Commit, Isolation, Lsn, Outcome, RowId, SegmentMeta, TableWrite, TxnId};
+use quire_types::{CatalogChange, Commit, Isolation, KeyAssert, LockName, Lsn, Outcome, RowId, SegmentMeta, TableWrite, TxnId};
 
 use super::client::Client;
 use crate::two_columns::{self, Rows, T, table};
@@ -25,6 +25,30 @@ pub(super) struct Transaction {
     id: TxnId,
     inserted: Vec<(i64, String)>,
     deleted: Vec<u64>,
+    /// The key that it has locked, and the position at which it has read what the key stands for.
+    locked: Option<(Guard, Lsn)>,
+}
+
+/// What keeps two transactions from changing a key at the same time. Each guard has a key of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Guard {
+    /// The log certifies the key, and a transaction that has lost its lock may commit.
+    Log,
+    /// The log knows nothing of the key, and a commit needs its lock.
+    Lock,
+    /// The log certifies the key, and a commit needs its lock: so the log never finds a conflict.
+    Both,
+}
+
+/// A transaction usually holds its lock for up to so long.
+const HOLDS: Duration = Duration::from_millis(200);
+/// One in fifty is silent for so long that the leader takes its lock away.
+const HANGS: Duration = Duration::from_secs(5);
+
+impl Guard {
+    fn key(self) -> KeyAssert {
+        KeyAssert { constraint: 0, hash: self as u64 }
+    }
 }
 
 /// Shared by all clients.
@@ -79,7 +103,7 @@ impl Ledger {
 
     /// Commits one small row.
     pub(super) async fn insert_row(&self, client: &mut Client) {
-        let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![] };
+        let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![], locked: None };
         client.commit(&self.log(), &transaction.commit(self.known())).await.unwrap().committed().unwrap();
     }
 
@@ -96,6 +120,23 @@ impl Ledger {
         {
             assert!(lsn >= known, "a snapshot of {lsn} lacks what was acknowledged before, at {known}");
         }
+    }
+
+    /// One transaction that waits for a key's lock, and checks the key at a later position than its snapshot.
+    pub(super) async fn transact_with_lock(&self, client: &mut Client) {
+        let (log, snapshot) = (self.log(), self.known());
+        let guard = [Guard::Log, Guard::Lock, Guard::Both][random::below(3) as usize];
+        let Some(held) = client.lock(&log, snapshot, LockName::of_key(T, guard.key())).await else { return };
+        let (locks, checked_at) = (held.for_commit(guard != Guard::Log), held.lsn);
+        let holds = if random::below(50) == 0 { HANGS } else { Duration::from_micros(random::below(HOLDS.as_micros() as u64)) };
+        clock::sleep(holds).await;
+        let inserted = vec![(guard as i64, String::new())];
+        let transaction = Transaction { id: TxnId(random::u128()), inserted, deleted: vec![], locked: Some((guard, checked_at)) };
+        let outcome = client.commit_holding(&log, &transaction.commit(snapshot), vec![locks]).await;
+        let is_conflict = matches!(outcome, Some(Outcome::KeyConflict { .. }));
+        assert!(!is_conflict || guard == Guard::Log, "{transaction:?} has held its lock, and meets a conflict");
+        self.note(transaction, outcome);
+        drop(held);
     }
 
     fn note(&self, transaction: Transaction, outcome: Option<Outcome>) -> Lsn {
@@ -133,6 +174,18 @@ impl Ledger {
 pub(super) struct History(BTreeMap<Lsn, Transaction>);
 
 impl History {
+    /// Checks that each transaction with a lock has seen the commit before it to the same key. Gives how many there were.
+    pub(super) fn check_locked_keys(&self) -> usize {
+        let (mut changed_at, mut count) = (BTreeMap::new(), 0);
+        for (lsn, transaction) in &self.0 {
+            let Some((guard, checked_at)) = transaction.locked else { continue };
+            let before = changed_at.insert(guard, *lsn);
+            assert!(before.is_none_or(|before| before <= checked_at), "{transaction:?} at {lsn} has not seen the commit at {before:?}");
+            count += 1;
+        }
+        count
+    }
+
     /// The database as it must be at a position.
     pub(super) fn rows(&self, at: Lsn) -> Rows {
         let (mut rows, mut next) = (Rows::new(), 0);
@@ -167,7 +220,7 @@ impl Transaction {
         let mut deleted: Vec<u64> = (0..deleted).map(|_| random::below(rows)).collect();
         deleted.sort_unstable();
         deleted.dedup();
-        Transaction { id, inserted: (0..inserted).map(|_| (random::below(1000) as i64, text())).collect(), deleted }
+        Transaction { id, inserted: (0..inserted).map(|_| (random::below(1000) as i64, text())).collect(), deleted, locked: None }
     }
 
     fn commit(&self, snapshot: Lsn) -> Commit {
@@ -176,7 +229,11 @@ impl Transaction {
         let batch = RecordBatch::try_new(table().arrow_schema(), vec![Arc::new(keys), Arc::new(values)]).unwrap();
         let rows = if self.inserted.is_empty() { Bytes::new() } else { quire_segment::encode_rows(&batch).unwrap() };
         let deletes = self.deleted.iter().copied().map(RowId).collect();
-        commit(self.id, snapshot, TableWrite { rows, row_count: self.inserted.len() as u64, deletes, ..TableWrite::default() })
+        let mut write = TableWrite { rows, row_count: self.inserted.len() as u64, deletes, ..TableWrite::default() };
+        if let Some((guard @ (Guard::Log | Guard::Both), checked_at)) = self.locked {
+            (write.keys, write.checked_at.keys) = (vec![guard.key()], vec![checked_at]);
+        }
+        commit(self.id, snapshot, write)
     }
 }
 

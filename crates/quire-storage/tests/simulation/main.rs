@@ -38,6 +38,8 @@ const ALWAYS: Range<u64> = 1..8;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
 /// Seeds of new runs are below: easy to type.
 const SEED_MAX: u64 = 1 << 32;
+/// From this seed on, some clients take locks. The worlds of lower seeds, which find the cured faults, have none.
+const LOCKS_FROM: u64 = 100_000;
 
 /// What a healthy group needs after the end of its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
@@ -68,7 +70,7 @@ impl Drop for Running {
 
 /// Runs a seed; what happened.
 fn run(seed: u64) -> Vec<String> {
-    run_story(seed, story::tell(None))
+    run_story(seed, story::tell(None, seed >= LOCKS_FROM))
 }
 
 fn run_story<T>(seed: u64, story: impl Future<Output = T>) -> T {
@@ -100,10 +102,17 @@ fn seeds_that_found_something_find_nothing() {
 }
 
 #[test]
+fn lost_locks_lose_no_update() {
+    for seed in LOCKS_FROM..LOCKS_FROM + 2 {
+        run(seed);
+    }
+}
+
+#[test]
 fn faults_are_found_again_without_their_cures() {
     for (cure, fault, likely) in FAULTS {
         let is_found = |seed: &u64| {
-            let found = catch_unwind(|| simulation::run(*seed, Box::pin(story::tell(Some(*cure))))).err();
+            let found = catch_unwind(|| simulation::run(*seed, Box::pin(story::tell(Some(*cure), false)))).err();
             found.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|said| said.contains(fault)))
         };
         let mut seeds = std::iter::once(*likely).chain((1..=FOUND_WITHIN).filter(|seed| seed != likely));

@@ -179,17 +179,20 @@ impl Network {
         self.note(format_args!("{from}>{to} {call} {message}"));
         let port = self.0.lock().ports.get(&to).cloned();
         let Open { process, mut routes, calls } = port.ok_or_else(|| Status::unavailable("connection refused"))?;
+        // The events of a connection for locks never end. They reach the client at once, also over a link that is cut.
+        let is_endless = call == "Connect";
         let answer = process.spawn(async move {
             let _under_way = calls;
             let answer = routes.call(Request::from_parts(head, message.into_body())).await;
             let (head, body) = answer.unwrap_or_else(|never| match never {}).into_parts();
-            Ok::<_, Status>((head, Message::of(body).await?))
+            let (body, events) = if is_endless { (Body::empty(), Some(body)) } else { (body, None) };
+            Ok::<_, Status>((head, Message::of(body).await?, events))
         });
         let answer = Asked { answer, gives_up: random::below(2) == 0 };
-        let (head, message) = answer.await?;
+        let (head, message, events) = answer.await?;
         self.travel((to, from), &message).await?;
         self.note(format_args!("{from}<{to} {call} {message}"));
-        Ok(Response::from_parts(head, message.into_body()))
+        Ok(Response::from_parts(head, events.unwrap_or_else(|| message.into_body())))
     }
 
     /// Completes when the message is there, or has got lost.

@@ -21,6 +21,8 @@ use crate::two_columns::Rows;
 /// Bytes a second of the links: 10 Gbit/s, 1 Gbit/s, and a slow one.
 const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
 const CLIENTS: Name = 4;
+/// Further clients, whose transactions wait for each other's locks.
+const LOCKING_CLIENTS: Name = 4;
 const VOTERS_MIN: usize = 3;
 const VOTERS_MAX: usize = 5;
 /// Clients' names begin here.
@@ -36,7 +38,7 @@ const CHANGED_WITHIN: Duration = Duration::from_secs(60);
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Of a group that may be without a cure; the events.
-pub(super) async fn tell(without: Option<Cure>) -> Vec<String> {
+pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> {
     let network = Network::new(any(&RATES), without);
     let mut group = Group::new(network.clone());
     for name in group.names() {
@@ -45,13 +47,17 @@ pub(super) async fn tell(without: Option<Cure>) -> Vec<String> {
     let mut client = Client::new(network.clone(), FIRST_CLIENT);
     let ledger = Ledger::begin(&mut client).await;
     let is_over = Arc::new(AtomicBool::new(false));
-    let mut clients: Vec<_> = (1..=CLIENTS)
+    let mut clients: Vec<_> = (1..=if has_locks { CLIENTS + LOCKING_CLIENTS } else { CLIENTS })
         .map(|number| {
             let mut client = Client::new(network.clone(), FIRST_CLIENT + number);
             let (ledger, is_over) = (ledger.clone(), is_over.clone());
             task::spawn("client", async move {
                 while !is_over.load(Ordering::Relaxed) {
-                    ledger.transact(&mut client).await;
+                    if number <= CLIENTS {
+                        ledger.transact(&mut client).await;
+                    } else {
+                        Box::pin(ledger.transact_with_lock(&mut client)).await;
+                    }
                     clock::sleep(Duration::from_millis(random::below(200))).await;
                 }
             })
@@ -85,6 +91,7 @@ pub(super) async fn tell(without: Option<Cure>) -> Vec<String> {
     }
     group.compare().await;
     let history = ledger.history(&mut client).await;
+    assert_eq!(history.check_locked_keys() > 0, has_locks, "transactions with locks commit");
     let expected = history.rows(Lsn(u64::MAX));
     let objects = group.bucket.objects();
     for name in group.names() {

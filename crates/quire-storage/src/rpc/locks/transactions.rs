@@ -149,6 +149,9 @@ impl LockService {
                 if matches!(answer.status(), Stopped::Queued | Stopped::QueuedForSet) {
                     self.watch(state, asked, take.timeout_ms, take.deadlock_timeout_ms);
                 }
+                if self.forget_percent > 0 && random::below(100) < u64::from(self.forget_percent) {
+                    state.table.forget(asked.owner);
+                }
                 return Ok(Some(answer));
             }
             Operation::GiveUp(number) => table.give_up(OwnerId { client, number }),
@@ -191,7 +194,7 @@ impl LockService {
         state.lead_in(term);
         let is_connected = state.nodes.contains_key(&client);
         let table = &mut state.table;
-        let has_its_locks = is_connected && table.knows(owner);
+        let has_its_locks = is_connected && table.has_its_locks(owner);
         let has_its_keys =
             !locks.locks_keys || is_connected && introduce(table, client, locks.owner).is_ok() && lock_keys(table, owner, commit);
         if locks.are_needed && !has_its_locks || !has_its_keys {

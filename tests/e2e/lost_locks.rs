@@ -1,0 +1,159 @@
+//! Locks are lost when a compute node dies or hangs, and when the leader changes. That may cost an error, never an anomaly or a commit.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use quire_tests::workload::{self, Clients, Drawn, Stop};
+use quire_tests::{Cluster, ClusterBuilder, blocked, lines, program};
+use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)";
+const INCREMENT: &str = "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n";
+/// So many transactions commit before a fault, and again after it.
+const TICKETS: i64 = 150;
+/// They have committed by then, unless something hangs.
+const PATIENCE: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+fn three_nodes() -> ClusterBuilder {
+    Cluster::builder().compute_nodes(3)
+}
+
+/// A session on each of the first two nodes, and the table.
+async fn two_sessions(cluster: &Cluster) -> Result<(Client, Client)> {
+    let (first, second) = (cluster.connect(0).await?, cluster.connect(1).await?);
+    first.batch_execute(TABLE).await?;
+    Ok((first, second))
+}
+
+async fn fails_to_commit(client: &Client) -> Result<()> {
+    let error = client.batch_execute("COMMIT").await.err().context("the transaction has committed")?;
+    ensure!(error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE), "{error:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_killed_node_frees_its_row_key_and_table_locks() -> Result<()> {
+    let mut cluster = three_nodes().start().await?;
+    let (holder, updater) = two_sessions(&cluster).await?;
+    let (inserter, locker) = (cluster.connect(2).await?, cluster.connect(2).await?);
+    holder.batch_execute("CREATE TABLE u (n int)").await?;
+    holder.batch_execute(&format!("BEGIN; {INCREMENT}; INSERT INTO t VALUES (4, 0); INSERT INTO u VALUES (1)")).await?;
+    locker.batch_execute("BEGIN").await?;
+    let update = blocked(&updater, INCREMENT, &holder).await?;
+    let insert = blocked(&inserter, "INSERT INTO t VALUES (4, 7) RETURNING n", &holder).await?;
+    let lock = blocked(&locker, "LOCK TABLE u; SELECT count(*) FROM u", &holder).await?;
+    cluster.compute(0).kill9()?;
+    ensure!(update.rows().await? == ["1"] && insert.rows().await? == ["7"] && lock.rows().await? == ["0"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_hung_node_loses_its_locks_and_cannot_commit_over_others() -> Result<()> {
+    let mut cluster = three_nodes().allow_log("\"level\":\"WARN\"").start().await?;
+    let (holder, waiter) = two_sessions(&cluster).await?;
+    holder.batch_execute("BEGIN; UPDATE t SET n = n + 10 WHERE id = 1").await?;
+    let update = blocked(&waiter, INCREMENT, &holder).await?;
+    cluster.compute(0).pause()?;
+    let updated = update.rows().await;
+    cluster.compute(0).resume()?;
+    ensure!(updated? == ["1"]);
+    fails_to_commit(&holder).await?;
+    ensure!(lines(&holder, INCREMENT).await? == ["2"]);
+    let mut silent = 0;
+    for node in 0..3 {
+        silent += program::metric(&cluster.storage(node).metrics().await?, "quire_storage_silent_lock_holders_total", &[]);
+    }
+    ensure!(silent > 0, "no node was counted as silent");
+    Ok(())
+}
+
+#[tokio::test]
+async fn after_a_change_of_leader_only_transactions_in_conflict_fail() -> Result<()> {
+    let mut cluster = three_nodes().allow_log("\"level\":\"WARN\"").start().await?;
+    let (holder, waiter) = two_sessions(&cluster).await?;
+    let (reader, bystander) = (cluster.connect(2).await?, cluster.connect(2).await?);
+    holder.batch_execute("BEGIN; UPDATE t SET n = n + 10 WHERE id = 1").await?;
+    reader.batch_execute("BEGIN; SELECT FROM t WHERE id = 2 FOR UPDATE; INSERT INTO t VALUES (4, 0)").await?;
+    bystander.batch_execute("BEGIN; UPDATE t SET n = 5 WHERE id = 3").await?;
+    let update = blocked(&waiter, INCREMENT, &holder).await?;
+    let (leader, _) = cluster.leader_and_follower().await?;
+    cluster.storage(leader).kill9()?;
+    ensure!(update.rows().await? == ["1"]);
+    waiter.batch_execute("BEGIN; SELECT FROM t WHERE id = 2 FOR UPDATE; COMMIT").await?;
+    fails_to_commit(&holder).await?;
+    fails_to_commit(&reader).await?;
+    bystander.batch_execute("COMMIT").await?;
+    let rows = lines(&holder, "SELECT id, n FROM t ORDER BY id").await?;
+    ensure!(rows == ["1|1", "2|0", "3|5"], "{rows:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_that_needs_a_forgotten_lock_does_not_commit() -> Result<()> {
+    let cluster = Cluster::builder().storage_nodes(1).storage_flag("--forget-locks", "100").start().await?;
+    let (first, second) = two_sessions(&cluster).await?;
+    first.batch_execute("BEGIN; SELECT FROM t WHERE id = 1 FOR KEY SHARE; INSERT INTO t VALUES (4, 0)").await?;
+    second.batch_execute("DELETE FROM t WHERE id = 1").await?;
+    fails_to_commit(&first).await?;
+    ensure!(lines(&second, "SELECT id FROM t ORDER BY id").await? == ["2", "3"]);
+    Ok(())
+}
+
+/// Waits until so many more tickets are there.
+async fn more_tickets(observer: &Client) -> Result<()> {
+    let polling = async {
+        let mut goal = None;
+        loop {
+            let count: i64 = observer.query_one("SELECT count(*) FROM tickets", &[]).await?.get(0);
+            if count >= *goal.get_or_insert(count + TICKETS) {
+                return anyhow::Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, polling).await.context("transactions do not commit")?
+}
+
+/// Eight clients draw tickets on three nodes. In the middle the leader may be killed.
+async fn draw(cluster: ClusterBuilder, kills_leader: bool) -> Result<Drawn> {
+    let mut cluster = cluster.start().await?;
+    let expected: &[&str] = if kills_leader { &["58030", "08007"] } else { &[] };
+    let clients = Clients { addresses: cluster.addresses(), count: 8, seed: 7, isolation: "READ COMMITTED", expected };
+    workload::make_tickets(&clients.addresses[0]).await?;
+    let (observer, stop) = (cluster.connect(0).await?, Stop::default());
+    let conduct = async {
+        more_tickets(&observer).await?;
+        if kills_leader {
+            let (leader, _) = cluster.leader_and_follower().await?;
+            cluster.storage(leader).kill9()?;
+        }
+        more_tickets(&observer).await?;
+        stop.store(true, Ordering::Relaxed);
+        anyhow::Ok(())
+    };
+    let (drawn, ()) = tokio::try_join!(Box::pin(workload::tickets(&clients, stop.clone())), Box::pin(conduct))?;
+    println!("{drawn:?}");
+    Ok(drawn)
+}
+
+#[tokio::test]
+async fn without_a_fault_nobody_gets_a_serialization_failure() -> Result<()> {
+    let drawn = draw(three_nodes(), false).await?;
+    ensure!(!drawn.errors.contains_key("40001"), "{drawn:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn locks_forgotten_at_random_give_errors_and_no_anomaly() -> Result<()> {
+    let drawn = draw(three_nodes().storage_flag("--forget-locks", "20"), false).await?;
+    ensure!(drawn.errors.contains_key("40001"), "no lock was missed: {drawn:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_change_of_leader_under_load_gives_no_anomaly() -> Result<()> {
+    draw(three_nodes().allow_log("\"level\":\"WARN\""), true).await.map(drop)
+}
