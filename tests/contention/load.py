@@ -1,0 +1,129 @@
+"""What the parts share: their sizes, connections, and clients that run in threads."""
+
+import contextlib
+import random
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+import psycopg
+
+from cluster import POLL_SECONDS, Process
+
+CLIENTS = 8
+DEADLOCK = "40P01"
+# A statement or a wait that takes longer hangs. The large statements take minutes.
+PATIENCE_SECONDS = 3600
+
+Connection = psycopg.Connection[tuple[Any, ...]]
+# Runs one transaction, and names what it has done.
+Transaction = Callable[[Connection, random.Random], str]
+
+
+class Failed(Exception):
+    """The database has not done what a part requires."""
+
+
+@dataclass
+class Load:
+    urls: list[str]
+    computes: list[Process]
+    seconds: int
+    # Of the large UPDATE and DELETE.
+    rows: int
+    # The share of their full size that all other tables have.
+    scale: float
+
+    def scaled(self, rows: int, least: int = 1) -> int:
+        return max(least, round(rows * self.scale))
+
+    def connect(self, client: int = 0) -> Connection:
+        """Clients take the nodes in turn."""
+        options = f"-c statement_timeout={PATIENCE_SECONDS}s"
+        return psycopg.connect(self.urls[client % len(self.urls)], autocommit=True, options=options)
+
+    def execute(self, *statements: str) -> None:
+        with self.connect() as connection:
+            for statement in statements:
+                connection.execute(statement)
+
+    def expect(self, query: str, *expected: object) -> None:
+        """Every node has to answer the query with this row."""
+        for node in range(len(self.urls)):
+            with self.connect(node) as connection:
+                if (found := row(connection, query)) != expected:
+                    raise Failed(f"node {node + 1} answers {found} instead of {expected}: {query}")
+
+
+def row(connection: Connection, query: str, *parameters: object) -> tuple[Any, ...]:
+    found = connection.execute(query, parameters or None).fetchone()
+    if found is None:
+        raise Failed(f"no row: {query} {parameters}")
+    return found
+
+
+class Clients:
+    """Clients that run transactions until they are stopped. Any error but one of `tolerated` fails the part."""
+
+    def __init__(self, load: Load, transaction: Transaction, tolerated: tuple[str, ...]) -> None:
+        self.load, self.transaction, self.tolerated = load, transaction, tolerated
+        self.counts: list[Counter[str]] = [Counter() for _ in range(CLIENTS)]
+        self.ended = [0] * CLIENTS
+        self.stopped = threading.Event()
+        self.futures: list[Future[None]] = []
+
+    def work(self, client: int) -> None:
+        draws = random.Random(client)
+        with self.load.connect(client) as connection:
+            while not self.stopped.is_set():
+                try:
+                    self.counts[client][self.transaction(connection, draws)] += 1
+                except psycopg.Error as error:
+                    if error.sqlstate not in self.tolerated:
+                        raise Failed(f"client {client} gets {error.sqlstate}: {error}") from error
+                    self.counts[client][str(error.sqlstate)] += 1
+                self.ended[client] += 1
+
+    def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Raises the first error of a client, if there is one meanwhile."""
+        while True:
+            for future in self.futures:
+                if future.done():
+                    future.result()
+            if condition():
+                return
+            time.sleep(POLL_SECONDS)
+
+    def wait_seconds(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        self.wait_until(lambda: time.monotonic() >= end)
+
+    def wait_for_each(self) -> None:
+        """Until each client has ended its transaction under way, and one more."""
+        before = list(self.ended)
+        self.wait_until(lambda: all(now >= then + 2 for now, then in zip(self.ended, before, strict=True)))
+
+    def total(self) -> Counter[str]:
+        """Transactions by their names, and errors by SQLSTATE. For clients that have stopped."""
+        return sum(self.counts, Counter())
+
+
+@contextlib.contextmanager
+def running_clients(load: Load, transaction: Transaction, *tolerated: str) -> Iterator[Clients]:
+    clients = Clients(load, transaction, tolerated)
+    with ThreadPoolExecutor(CLIENTS) as threads:
+        clients.futures = [threads.submit(clients.work, client) for client in range(CLIENTS)]
+        try:
+            yield clients
+        finally:
+            clients.stopped.set()
+    for future in clients.futures:
+        future.result()
+
+
+def summary(counts: Counter[str]) -> str:
+    return ", ".join(f"{count:,} {name}" for name, count in counts.most_common())
