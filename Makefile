@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos upgrade sim random-queries clients isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos contention contention-slice upgrade sim random-queries clients isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile

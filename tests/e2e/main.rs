@@ -32,6 +32,7 @@ mod keepalive;
 mod large_arrays;
 mod locking_clauses;
 mod long_statements;
+mod lost_locks;
 mod many_statements;
 mod members;
 mod memory;

@@ -110,7 +110,7 @@ impl Client {
 
     /// Opens a connection for locks, and waits for one lock. `None` when the connection is lost or the wait is too long.
     pub(super) async fn lock(&mut self, log: &str, known: Lsn, name: LockName) -> Option<HeldLock> {
-        let opened = self.ask(|line| async move { Ok(LocksClient::new(line).connect(v1::ConnectRequest {}).await?.into_inner()) });
+        let opened = self.ask(|line| async move { Ok(LocksClient::new(line).attach(v1::AttachRequest {}).await?.into_inner()) });
         let mut events = opened.await?;
         // Number 0 says that the log's level is not raised yet.
         let Event::Connected(connection @ 1..) = next_event(&mut events).await? else { return None };

@@ -180,7 +180,7 @@ impl Network {
         let port = self.0.lock().ports.get(&to).cloned();
         let Open { process, mut routes, calls } = port.ok_or_else(|| Status::unavailable("connection refused"))?;
         // The events of a connection for locks never end. They reach the client at once, also over a link that is cut.
-        let is_endless = call == "Connect";
+        let is_endless = call == "Attach";
         let answer = process.spawn(async move {
             let _under_way = calls;
             let answer = routes.call(Request::from_parts(head, message.into_body())).await;
