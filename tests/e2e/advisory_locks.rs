@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::Cluster;
+use quire_tests::{Cluster, blocked, lines};
 use tokio_postgres::{Client, Config, NoTls};
 
 /// Long enough for a lock to be granted that is free.
@@ -88,8 +88,14 @@ async fn locks_last_as_long_as_they_were_taken_for() -> Result<()> {
 
     one.batch_execute("SELECT pg_advisory_lock(n) FROM generate_series(21, 22) AS g (n)").await?;
     ensure!(!free("21").await? && !free("22").await?, "each row takes its lock");
-    ensure!(code(&one, "SELECT DISTINCT pg_advisory_lock(1)").await? == "0A000");
-    ensure!(code(&one, "SELECT 1 WHERE pg_try_advisory_lock(1)").await? == "0A000");
+
+    one.batch_execute("BEGIN; SELECT pg_advisory_xact_lock(31); SAVEPOINT s; SELECT pg_advisory_xact_lock(32)").await?;
+    ensure!(code(&one, "SELECT * FROM absent").await? == "42P01");
+    ensure!(!free("31").await? && free("32").await?, "an error releases the locks since the last savepoint");
+    one.batch_execute("ROLLBACK; BEGIN; SELECT pg_advisory_xact_lock(33)").await?;
+    let waiting = blocked(&two, "SELECT pg_advisory_xact_lock(33)", &one).await?;
+    ensure!(code(&one, "SELECT 1 / n FROM generate_series(0, 1) AS g (n)").await? == "22012");
+    waiting.rows().await.context("an error among the rows releases the locks")?;
     cluster.stop().await
 }
 
@@ -106,12 +112,17 @@ async fn a_wait_that_ends_leaves_nothing() -> Result<()> {
     ensure!(truth(&one, "pg_advisory_unlock(1)").await? && truth(&one, "pg_try_advisory_lock(1)").await?, "a wait goes on unseen");
 
     two.batch_execute("SELECT pg_advisory_lock(2)").await?;
-    let first = one.batch_execute("SELECT pg_advisory_lock(2)");
-    tokio::pin!(first);
-    ensure!(tokio::time::timeout(SOON, &mut first).await.is_err());
-    ensure!(code(&two, "SELECT pg_advisory_lock(1)").await? == "40P01", "who closes a circle is refused");
+    one.batch_execute("SET deadlock_timeout = '1h'").await?;
+    two.batch_execute("SET deadlock_timeout = '10ms'").await?;
+    let first = blocked(&one, "SELECT pg_advisory_lock(2)", &two).await?;
+    ensure!(code(&two, "SELECT pg_advisory_lock(1)").await? == "40P01", "the first to search for the cycle is its victim");
     ensure!(truth(&two, "pg_advisory_unlock(2)").await?);
-    tokio::time::timeout(PATIENCE, first).await.context("the other one goes on")??;
+    first.rows().await?;
+
+    // PL/pgSQL computes a condition without a query.
+    two.batch_execute("SET statement_timeout = '200ms'").await?;
+    ensure!(code(&two, "DO $$ BEGIN IF pg_advisory_lock(1) IS NULL THEN RETURN; END IF; END $$").await? == "57014");
+    ensure!(lines(&one, "SELECT pid FROM pg_locks WHERE NOT granted").await?.is_empty(), "a wait goes on unseen");
     cluster.stop().await
 }
 
@@ -156,5 +167,113 @@ async fn every_node_shows_who_has_a_lock_and_who_waits() -> Result<()> {
     };
     let waiting = async { Ok(two.batch_execute("SELECT pg_advisory_lock(7)").await?) };
     tokio::time::timeout(PATIENCE, async { tokio::try_join!(waiting, seen) }).await.context("it hangs")??;
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_function_waits_with_its_sessions_locks_and_then_sees_the_holders_commit() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
+    let (one, two, watcher) = (cluster.connect(0).await?, cluster.connect(1).await?, cluster.connect(1).await?);
+    one.batch_execute(
+        "CREATE TABLE invoices (number int);
+         CREATE FUNCTION number_it() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+             PERFORM pg_advisory_xact_lock(1);
+             NEW.number := (SELECT coalesce(max(number), 0) + 1 FROM invoices);
+             RETURN NEW;
+         END $$;
+         CREATE TRIGGER number_it BEFORE INSERT ON invoices FOR EACH ROW EXECUTE FUNCTION number_it()",
+    )
+    .await?;
+    one.batch_execute("BEGIN; INSERT INTO invoices VALUES (NULL)").await?;
+    let second = blocked(&two, "INSERT INTO invoices VALUES (NULL) RETURNING number", &one).await?;
+    ensure!(lines(&watcher, "SELECT wait_event FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await? == ["advisory"]);
+    one.batch_execute("INSERT INTO invoices VALUES (NULL); COMMIT").await?;
+    ensure!(second.rows().await? == ["3"]);
+    ensure!(truth(&one, "pg_try_advisory_lock(1)").await?, "the trigger's lock outlives its transaction");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_statement_that_is_restarted_locks_and_unlocks_once() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
+    let (one, two) = (cluster.connect(0).await?, cluster.connect(1).await?);
+    one.batch_execute("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10)").await?;
+    two.batch_execute("SELECT pg_advisory_lock(1)").await?;
+    one.batch_execute("BEGIN; UPDATE t SET v = 20").await?;
+    let update = "UPDATE t SET v = v + 1 WHERE pg_try_advisory_lock(2) AND pg_try_advisory_lock(v) AND pg_advisory_unlock(1) RETURNING v";
+    let update = blocked(&two, update, &one).await?;
+    one.batch_execute("COMMIT").await?;
+    ensure!(update.rows().await? == ["21"]);
+    let held = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' ORDER BY objid";
+    ensure!(lines(&one, held).await? == ["2", "20"], "{:?}", lines(&one, held).await?);
+    ensure!(truth(&two, "pg_advisory_unlock(2)").await? && !truth(&two, "pg_advisory_unlock(2)").await?);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn hundreds_of_waiters_do_not_starve_the_holder() -> Result<()> {
+    // Each keeps two threads, together more than a runtime has by default.
+    const WAITERS: usize = 300;
+    let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
+    let holder = cluster.connect(0).await?;
+    holder
+        .batch_execute("CREATE FUNCTION pass() RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); END'")
+        .await?;
+    holder.batch_execute("SELECT pg_advisory_lock(1)").await?;
+    let mut waiters = vec![];
+    for _ in 0..WAITERS {
+        let waiter = cluster.connect(0).await?;
+        waiters.push(tokio::spawn(async move { waiter.batch_execute("SELECT pass()").await }));
+    }
+    let all = async {
+        while lines(&holder, "SELECT count(*) FROM pg_locks WHERE NOT granted").await? != [WAITERS.to_string()] {
+            ensure!(!waiters.iter().any(|waiter| waiter.is_finished()), "a waiter has ended");
+        }
+        ensure!(truth(&holder, "pg_advisory_unlock(1)").await?);
+        for waiter in waiters {
+            waiter.await??;
+        }
+        Ok(())
+    };
+    tokio::time::timeout(6 * PATIENCE, all).await.context("it hangs")??;
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn the_usual_queries_show_who_waits_for_a_row_or_a_table() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
+    let (one, two, watcher) = (cluster.connect(0).await?, cluster.connect(1).await?, cluster.connect(1).await?);
+    let (first, second) = (lines(&one, "SELECT pg_backend_pid()").await?.concat(), lines(&two, "SELECT pg_backend_pid()").await?.concat());
+    one.batch_execute(
+        "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0);
+         CREATE FUNCTION bump() RETURNS void LANGUAGE plpgsql AS 'BEGIN UPDATE t SET v = v + 1 WHERE id = 1; END'",
+    )
+    .await?;
+    let waits = format!(
+        "SELECT concat_ws(' ', waiting.locktype, waiting.mode, held.mode, wait_event)
+         FROM pg_locks waiting JOIN pg_stat_activity USING (pid)
+         JOIN pg_locks held ON held.locktype = waiting.locktype AND held.granted AND held.pid = {first}
+             AND held.database IS NOT DISTINCT FROM waiting.database AND held.relation IS NOT DISTINCT FROM waiting.relation
+             AND held.transactionid IS NOT DISTINCT FROM waiting.transactionid
+         WHERE NOT waiting.granted AND waiting.pid = {second} AND waiting.waitstart IS NOT NULL AND held.mode LIKE '%ExclusiveLock'"
+    );
+    let is_blocked = watcher.prepare(&format!("SELECT pg_catalog.pg_isolation_test_session_is_blocked($1, '{{1,{first}}}')")).await?;
+    let is_blocked = async |pid: &str| anyhow::Ok(watcher.query_one(&is_blocked, &[&pid.parse::<i32>()?]).await?.get::<_, bool>(0));
+
+    one.batch_execute("BEGIN; UPDATE t SET v = 1 WHERE id = 1").await?;
+    let update = blocked(&two, "SELECT bump()", &one).await?;
+    let shown = lines(&watcher, &waits).await?;
+    ensure!(shown == ["transactionid ShareLock ExclusiveLock transactionid"], "{shown:?}");
+    ensure!(lines(&watcher, "SELECT pid FROM pg_locks WHERE locktype = 'tuple' AND relation = 't'::regclass").await? == [second.as_str()]);
+    ensure!(is_blocked(&second).await? && !is_blocked(&first).await?);
+    one.batch_execute("COMMIT").await?;
+    update.rows().await?;
+
+    one.batch_execute("BEGIN; LOCK TABLE t").await?;
+    let query = blocked(&two, "SELECT v FROM t", &one).await?;
+    let shown = lines(&watcher, &waits).await?;
+    ensure!(shown == ["relation AccessShareLock AccessExclusiveLock relation"], "{shown:?}");
+    one.batch_execute("COMMIT").await?;
+    ensure!(query.rows().await? == ["2"] && !is_blocked(&second).await?);
     cluster.stop().await
 }

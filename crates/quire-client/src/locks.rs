@@ -126,8 +126,19 @@ pub struct SessionLocks {
     session: LockSession,
     /// The number of the last request.
     last: u64,
+    last_reply: LastReply,
     /// For an answer that waits for no other session.
     deadline: Duration,
+}
+
+/// What has become of the reply to a stream's last request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LastReply {
+    Received,
+    /// It will come, and nobody waits for it yet.
+    Due,
+    /// It may never come: the request is given up, unless its caller still waits.
+    Uncertain,
 }
 
 /// A request without a reply. Dropped before there is one, it is given up: what it took is given back.
@@ -159,7 +170,7 @@ impl StorageClient {
     pub async fn session_locks(&self, session: LockSession) -> Result<SessionLocks, ClientError> {
         let deadline = self.inner.deadlines.snapshot;
         match self.inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
-            Ok((requests, replies)) => Ok(SessionLocks { requests, replies, session, last: 0, deadline }),
+            Ok((requests, replies)) => Ok(SessionLocks { requests, replies, session, last: 0, last_reply: LastReply::Received, deadline }),
             Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
             Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
         }
@@ -187,6 +198,10 @@ async fn open(node: &Node) -> Result<Stream, Status> {
     Ok((requests, replies))
 }
 
+async fn within(deadline: Duration, reply: impl Future<Output = Result<LockOutcome, LocksLost>>) -> Result<LockOutcome, LocksLost> {
+    clock::timeout(deadline, reply).await.map_err(|_| LocksLost(format!("no answer within {} s", deadline.as_secs())))?
+}
+
 impl SessionLocks {
     /// Takes a lock, and waits for as long as others have it. Dropped before it is done, it takes nothing.
     pub async fn take(&mut self, lock: AdvisoryLock, deadlock_timeout: Duration) -> Result<LockOutcome, LocksLost> {
@@ -198,9 +213,19 @@ impl SessionLocks {
         self.ask_soon(v1::LockAction::Try, vec![lock]).await
     }
 
-    /// Gives locks back. One that was taken twice is given back twice.
-    pub async fn give_back(&mut self, locks: Vec<AdvisoryLock>) -> Result<(), LocksLost> {
-        self.ask_soon(v1::LockAction::GiveBack, locks).await.map(|_| ())
+    /// Gives locks back, and does not wait for the leader. One that was taken twice is given back twice.
+    pub fn give_back(&mut self, locks: Vec<AdvisoryLock>) {
+        self.send(v1::LockAction::GiveBack, locks, 0);
+        self.last_reply = LastReply::Due;
+    }
+
+    /// Waits until the leader has done all requests so far, and has forgotten those that were given up.
+    pub async fn flush(&mut self) -> Result<(), LocksLost> {
+        match self.last_reply {
+            LastReply::Received => Ok(()),
+            LastReply::Due => within(self.deadline, self.reply()).await.map(|_| ()),
+            LastReply::Uncertain => self.confirm().await,
+        }
     }
 
     /// Makes sure that the session still has what it has taken.
@@ -209,23 +234,31 @@ impl SessionLocks {
     }
 
     async fn ask_soon(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>) -> Result<LockOutcome, LocksLost> {
-        let deadline = self.deadline;
-        let late = |_| LocksLost(format!("no answer within {} s", deadline.as_secs()));
-        clock::timeout(deadline, self.ask(action, locks, 0)).await.map_err(late)?
+        within(self.deadline, self.ask(action, locks, 0)).await
     }
 
     async fn ask(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>, deadlock_timeout_ms: u32) -> Result<LockOutcome, LocksLost> {
+        self.send(action, locks, deadlock_timeout_ms);
+        self.last_reply = LastReply::Uncertain;
+        let mut pending = Pending { requests: self.requests.clone(), id: self.last, session: self.session, is_answered: false };
+        let outcome = self.reply().await?;
+        pending.is_answered = true;
+        Ok(outcome)
+    }
+
+    fn send(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>, deadlock_timeout_ms: u32) {
         self.last += 1;
-        let id = self.last;
         let (LockSession { id: session, pid }, locks) = (self.session, locks.into_iter().map(Into::into).collect());
-        let request = v1::LockRequest { id, action: action.into(), locks, pid, session, deadlock_timeout_ms };
-        // The replies say why it has ended, if it has.
-        let _gone = self.requests.send(request);
-        let mut pending = Pending { requests: self.requests.clone(), id, session: self.session, is_answered: false };
+        // The replies say why the stream has ended, if it has.
+        let _gone = self.requests.send(v1::LockRequest { id: self.last, action: action.into(), locks, pid, session, deadlock_timeout_ms });
+    }
+
+    /// The reply to the last request.
+    async fn reply(&mut self) -> Result<LockOutcome, LocksLost> {
         loop {
             match self.replies.message().await {
-                Ok(Some(reply)) if reply.id == id => {
-                    pending.is_answered = true;
+                Ok(Some(reply)) if reply.id == self.last => {
+                    self.last_reply = LastReply::Received;
                     return Ok(match reply.outcome() {
                         v1::LockOutcome::Done => LockOutcome::Taken,
                         v1::LockOutcome::Busy => LockOutcome::Busy,
@@ -233,7 +266,7 @@ impl SessionLocks {
                         v1::LockOutcome::Full => LockOutcome::Full,
                     });
                 }
-                // To one that was given up.
+                // To a request that was given up, or that nobody has waited for.
                 Ok(Some(_)) => {}
                 Ok(None) => return Err(LocksLost("the storage node has ended them".into())),
                 Err(status) => return Err(LocksLost(status.message().to_string())),

@@ -43,7 +43,7 @@ mod held_back;
 pub use held_back::{checked_operands, in_turn, may_fail, refuses_values, value_in_turn};
 
 mod volatile_expressions;
-pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_once, is_varying, once, varies};
+pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_advisory, is_once, is_varying, once, varies};
 
 mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};

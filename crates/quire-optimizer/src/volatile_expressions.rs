@@ -29,7 +29,7 @@ use quire_walk::Walk;
 
 /// What may give another value at each call, or does something. Signatures call more functions volatile: those that hold their session, and
 /// those that have to stay where they are.
-const VARYING: [&str; 21] = [
+const VARYING: [&str; 20] = [
     "random",
     "setseed",
     "gen_random_uuid",
@@ -50,7 +50,6 @@ const VARYING: [&str; 21] = [
     "pg_notify",
     "pg_cancel_backend",
     "pg_terminate_backend",
-    "pg_advisory_xact_lock",
 ];
 
 /// What the names of users' functions begin with in a plan.
@@ -58,7 +57,12 @@ pub const USER_FUNCTION: &str = "function:";
 
 /// Whether a function of this name is one of them.
 pub fn is_varying(name: &str) -> bool {
-    VARYING.contains(&name)
+    VARYING.contains(&name) || is_advisory(name)
+}
+
+/// Whether a function of this name takes or releases advisory locks.
+pub fn is_advisory(name: &str) -> bool {
+    name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_")
 }
 
 /// Whether an expression calls one, or a volatile function of a user.

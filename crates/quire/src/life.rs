@@ -48,6 +48,10 @@ impl ComputeThreads {
     }
 }
 
+/// A function that waits, for an advisory lock or for another function, keeps a thread. At this limit such waits would stop the runtime, and
+/// with it the holder of the lock, so the limit is far above the number of connections. Threads are started only when they are needed.
+const WAITING_THREADS_MAX: usize = 1 << 16;
+
 fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, |n| n.get())
 }
@@ -55,7 +59,7 @@ fn processors() -> usize {
 fn runtime_with(name: &'static str, change: impl Fn(&mut Builder) -> &mut Builder) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     // Only what is used is memory.
-    change(builder.enable_all().thread_name(name).thread_stack_size(quire_sql::STACK_BYTES))
+    change(builder.enable_all().thread_name(name).thread_stack_size(quire_sql::STACK_BYTES).max_blocking_threads(WAITING_THREADS_MAX))
         .build()
         .with_context(|| format!("cannot start the {name} threads"))
 }

@@ -6,6 +6,7 @@
 //! has no rows.
 
 mod access;
+mod advisory_functions;
 mod classes;
 mod comments;
 mod connection;
@@ -88,6 +89,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     connection::register(context, cell);
     exploded::register(context, cell);
     usage::register(context, cell);
+    advisory_functions::register(context, cell);
     locks::register(context, client);
     Ok(())
 }
@@ -116,7 +118,7 @@ impl SystemSchema {
             }
             let from_storage = match name {
                 "quire_holds" => Some(holds::rows(&self.client, &self.cell).await),
-                "pg_locks" => Some(locks::rows(&self.client).await),
+                "pg_locks" => Some(locks::rows(&self.client, &self.cell).await),
                 _ => None,
             };
             if let Some(rows) = from_storage {

@@ -14,25 +14,9 @@ use quire_types::{Notification, SqlType, row_types_named_in};
 
 use crate::SqlError;
 use crate::base::as_of;
-use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, register_function, repeat, text_of, truths};
+use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
 use crate::postgres::builtin_types::row_type_name;
 use crate::transaction::scope::ScopeCell;
-
-/// Functions of advisory locks, and what they give; views of text are `void`. The session does what they say before it plans a statement
-/// (`session::advisory_locks`): the planner only learns their types.
-pub(crate) static ADVISORY_LOCKS: [(&str, DataType); 11] = [
-    ("pg_advisory_lock", DataType::Utf8View),
-    ("pg_advisory_lock_shared", DataType::Utf8View),
-    ("pg_advisory_xact_lock", DataType::Utf8View),
-    ("pg_advisory_xact_lock_shared", DataType::Utf8View),
-    ("pg_try_advisory_lock", DataType::Boolean),
-    ("pg_try_advisory_lock_shared", DataType::Boolean),
-    ("pg_try_advisory_xact_lock", DataType::Boolean),
-    ("pg_try_advisory_xact_lock_shared", DataType::Boolean),
-    ("pg_advisory_unlock", DataType::Boolean),
-    ("pg_advisory_unlock_shared", DataType::Boolean),
-    ("pg_advisory_unlock_all", DataType::Utf8View),
-];
 
 /// Says something to those who listen, once the transaction has committed.
 pub(crate) const PG_NOTIFY: &str = "pg_notify";
@@ -74,12 +58,6 @@ fn transaction_number(cell: &ScopeCell) -> i64 {
     cell.get().began * SESSIONS + i64::from(cell.backend_pid()).rem_euclid(SESSIONS)
 }
 
-/// For a call that the session has not done.
-pub(crate) fn misplaced_lock() -> SqlError {
-    SqlError::new("0A000", "functions of advisory locks are not supported here")
-        .with_hint("Call them in the select list of a SELECT without DISTINCT, GROUP BY and LIMIT, and not within CASE, AND or OR.")
-}
-
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let texts = DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true)));
     let functions: Vec<(&'static str, DataType, Body)> = vec![
@@ -105,9 +83,6 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_size_pretty", DataType::Utf8, |_, args, _| describe(args, |bytes| Some(size_pretty(bytes)))),
     ];
     register_all(context, cell, functions);
-    for (name, returns) in &ADVISORY_LOCKS {
-        register_function(context, cell, name, returns.clone(), |_, _, _| Err(misplaced_lock()));
-    }
     context.register_udf(ScalarUDF::from(TypeOf { signature: Signature::any(1, Volatility::Stable) }));
     context.register_udf(ScalarUDF::from(ArrayOfQuery { signature: Signature::any(1, Volatility::Immutable) }));
 }

@@ -13,8 +13,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
-use quire_optimizer::contains_expression;
-use quire_types::{Catalog, FunctionDef, FunctionVolatility, RoleId, TableDef, TriggerDef};
+use quire_optimizer::{contains_expression, is_advisory};
+use quire_types::{FunctionDef, RoleId, TableDef, TriggerDef};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -68,12 +68,11 @@ pub(crate) trait RunFunctions: Send + Sync {
     fn take_notices(&mut self) -> Vec<Notice>;
 }
 
-/// Whether a plan calls a function that may change something, or that sees what others of the statement change.
-fn calls_functions(plan: &LogicalPlan, catalog: &Catalog) -> bool {
-    if catalog.functions.0.values().all(|function| function.volatility != FunctionVolatility::Volatile) {
-        return false;
-    }
+/// Whether a plan calls a function that may change something, or that sees what others of the statement change. Advisory locks count:
+/// they must be taken before the statement's transaction ends.
+fn calls_functions(plan: &LogicalPlan) -> bool {
     let is_call = |expr: &Expr| match expr {
+        Expr::ScalarFunction(call) if is_advisory(call.func.name()) => true,
         Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<UserFunction>().is_some_and(UserFunction::is_volatile),
         _ => false,
     };
@@ -91,7 +90,7 @@ impl StatementContext {
         query: &Query,
         transaction: &mut Transaction,
     ) -> Result<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream), SqlError> {
-        let Some(mut served) = self.serve_calls(query, transaction) else { return query::start(&self.context, query).await };
+        let Some(mut served) = self.serve_calls(query) else { return query::start(&self.context, query).await };
         // The rows of VALUES are computed while they are planned.
         let context = self.context.clone();
         let mut starting = Box::pin(query::start(&context, query));
@@ -114,8 +113,8 @@ impl StatementContext {
     }
 
     /// Before a plan starts that calls functions for the session to run: a part of it may run at once.
-    pub(crate) fn serve_calls(&self, query: &Query, transaction: &Transaction) -> Option<Served> {
-        calls_functions(&query.plan, transaction.catalog()).then(|| self.cell.calls.serve())
+    pub(crate) fn serve_calls(&self, query: &Query) -> Option<Served> {
+        calls_functions(&query.plan).then(|| self.cell.calls.serve())
     }
 
     /// The rows of a stream, once all of them are there and what they call has run.

@@ -13,7 +13,7 @@ use crate::planner::plan_cache::descriptions::Description;
 use crate::planner::query;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
-use crate::session::{advisory_lock_calls, explain, parameter_types, show};
+use crate::session::{explain, parameter_types, show};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::parse::Parsed;
@@ -63,7 +63,6 @@ impl Session {
         self.statement.allows(&wants)?;
         let locks = has_locks(&resolved);
         without_locks(&mut resolved);
-        advisory_lock_calls::type_parameters(&mut resolved);
         let description = self.description(&resolved, parameters).await?;
         let Description { parameters, columns } = description.as_ref();
         let ready = if locks { None } else { Ready::of(&self.statement, &resolved, parameters, columns.as_ref()) };

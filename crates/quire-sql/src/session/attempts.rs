@@ -49,6 +49,7 @@ impl Session {
     /// Runs a statement, and again on a newer view whenever its locks ask for that.
     pub(super) async fn attempts(&mut self, job: &Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let (locks, notices) = (transaction.locks().clone(), self.statement.notices.len());
+        let advisory = self.advisory_locks.attempt();
         let (mut restarts, mut escalated) = (0, vec![]);
         loop {
             let before = transaction.may_restart.then(|| transaction.clone());
@@ -65,6 +66,7 @@ impl Session {
             restarts += 1;
             metrics::counter!("quire_sql_statement_restarts_total").increment(1);
             self.statement.notices.truncate(notices);
+            self.advisory_locks.undo(advisory);
             self.statement.astray.clear();
             if restarts % LARGE_RESTARTS_MAX == 0
                 && !transaction.is_within_statement

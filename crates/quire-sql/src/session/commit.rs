@@ -36,7 +36,7 @@ impl Session {
         let temp = transaction.temp();
         if self.advisory_locks.are_held() {
             // What they guarded while the statement ran, they must still guard.
-            Box::pin(self.confirm_advisory_locks()).await?;
+            Box::pin(self.advisory_locks.confirm()).await?;
         }
         transaction.settle_sequences(&self.statement.cell.own_sequences().lock());
         let told = transaction.tell();

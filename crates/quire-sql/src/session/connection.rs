@@ -23,7 +23,6 @@ use crate::names::user_types;
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
-use crate::session::advisory_locks::AdvisoryLocks;
 use crate::session::prepared::{Job, Prepared, Statements};
 use crate::session::procedural::function_cache::Procedural;
 use crate::session::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
@@ -34,6 +33,7 @@ use crate::syntax::routines::RoutineStatement;
 use crate::syntax::short_texts::is_short;
 use crate::syntax::source_text::SourceText;
 use crate::syntax::{bound_parameters, long_names};
+use crate::transaction::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::Locker;
 use crate::transaction::open_sessions::{self, Entered, OpenSession};
 use crate::transaction::statement_shape::LastShapes;
@@ -85,7 +85,8 @@ impl Session {
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
         let listed = engine.open_sessions.clone().enter(listed);
-        let session = Session::with(StatementContext::new(engine, options, settings)?, cancel, listed);
+        let mut session = Session::with(StatementContext::new(engine, options, settings)?, cancel, listed);
+        session.advisory_locks.belong_to(&session.locker);
         Ok(session)
     }
 
@@ -100,6 +101,7 @@ impl Session {
     fn with(statement: StatementContext, cancel: CancelHandle, listed: Entered) -> Session {
         let mut session = Session {
             locker: Locker::new(statement.engine.client.clone(), statement.settings.clone(), listed.shared()),
+            advisory_locks: statement.cell.advisory_locks.share(),
             statement,
             settings_before_block: None,
             block: Block::None,
@@ -108,7 +110,6 @@ impl Session {
             shared: None,
             implicit: false,
             statements: Statements::new(),
-            advisory_locks: AdvisoryLocks::default(),
             source: SourceText::default(),
             shapes: LastShapes::default(),
             parsed_in: Duration::ZERO,
@@ -315,7 +316,7 @@ impl Session {
 
     /// Runs a statement of a session that has advisory locks, if it still has them.
     async fn guarded_by_locks(&mut self, job: Job) -> Result<Response, SqlError> {
-        self.confirm_advisory_locks().await?;
+        self.advisory_locks.confirm().await?;
         match job {
             Job::Statement(statement) => self.dispatch(*statement).await,
             Job::Pg(statement) => self.dispatch_pg(statement).await,
@@ -343,6 +344,24 @@ impl Session {
         if let (Block::Failed, Some(savepoint)) = (&self.block, self.savepoints.last()) {
             savepoint.transaction.locks().release_since(savepoint.mark);
         }
+        self.release_advisory_locks();
+    }
+
+    /// Releases the advisory locks that have ended with the statement, its transaction, or the part of the transaction that has failed.
+    /// Gives whether the session has used advisory locks at all.
+    pub(super) fn release_advisory_locks(&self) -> bool {
+        self.advisory_locks.end_statement(match self.block {
+            Block::None => Some(0),
+            Block::Failed => Some(self.savepoints.last().map_or(0, |savepoint| savepoint.advisory_locks)),
+            Block::Open(_) => None,
+        })
+    }
+
+    /// Releases those locks, and waits until other sessions can take them.
+    pub(super) async fn settle_advisory_locks(&mut self) {
+        if self.release_advisory_locks() {
+            Box::pin(self.advisory_locks.await_release()).await;
+        }
     }
 
     /// Lets go of the rows that the last statement saw, which may have been deleted or rolled back since and count against the memory limit.
@@ -359,7 +378,7 @@ impl Session {
     pub fn close(&mut self) {
         self.block = Block::None;
         self.savepoints.clear();
-        self.advisory_locks = AdvisoryLocks::default();
+        self.advisory_locks.close();
         self.cancel.cancel();
         self.listed.leave();
     }

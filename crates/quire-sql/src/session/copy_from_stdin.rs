@@ -34,8 +34,9 @@ impl CopyIn {
         async move {
             // Who stops it while it commits is told that the outcome is not known.
             let lifetime = Lifetime::new(session.cancel_handle().renew(), None);
-            let result = lifetime.run(Box::pin(self.end(session))).await;
-            result.map_err(|error| session.failed_copy(error))
+            let result = lifetime.run(Box::pin(self.end(session))).await.map_err(|error| session.failed_copy(error));
+            session.settle_advisory_locks().await;
+            result
         }
         .boxed()
     }

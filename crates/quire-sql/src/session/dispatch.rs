@@ -191,10 +191,10 @@ impl Session {
     }
 
     async fn run_notifying(&mut self, statement: Box<Statement>, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let notifies = notifications::notifies(&statement);
+        let has_effects = notifications::has_effects(&statement);
         self.statement.cell.saying.lock().clear();
         let response = Box::pin(self.run_statement(*statement, transaction)).await?;
-        Box::pin(self.with_notifications(response, notifies, transaction)).await
+        Box::pin(self.with_notifications(response, has_effects, transaction)).await
     }
 
     pub(super) async fn run_statement(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
@@ -213,7 +213,6 @@ impl Session {
             return Err(SqlError::new("42P02", format!("there is no parameter {name}")));
         }
         cancel::check()?;
-        let statement = Box::pin(self.with_advisory_locks(statement)).await?;
         match statement {
             Statement::Query(query) if !changes_within(&query).is_empty() => {
                 let response = Box::pin(self.statement.change_within(*query, transaction)).await?;
@@ -289,7 +288,7 @@ impl Session {
             Box::pin(self.export_snapshot(transaction)).await?;
         }
         let (query, physical) = Box::pin(self.statement.planned(statement)).await?;
-        let served = self.statement.serve_calls(&query, transaction);
+        let served = self.statement.serve_calls(&query);
         let mut stream = query::run(&self.statement.context, &query, physical.clone())?;
         if let Some(served) = served {
             stream = self.statement.with_functions(served, stream, transaction).await?;

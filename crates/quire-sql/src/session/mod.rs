@@ -1,7 +1,5 @@
 //! A connection: its transaction blocks, settings, prepared statements and cursors; and the node's engine.
 
-pub(crate) mod advisory_lock_calls;
-pub(crate) mod advisory_locks;
 pub(crate) mod analysis;
 pub(crate) mod as_of;
 mod assigned_parameters;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Statement};
 use futures::{StreamExt, TryStreamExt};
+use quire_optimizer::is_advisory;
 use quire_types::{Lsn, Notification};
 use quire_walk::visit_expressions;
 
@@ -17,10 +18,12 @@ use crate::syntax::identifiers::fold;
 use crate::transaction::notifications::{Before, Inbox, Said};
 use crate::transaction::state::Transaction;
 
-/// Whether what the statement gives must be there before its transaction commits: `pg_notify` speaks while rows are made.
-pub(crate) fn notifies(statement: &Statement) -> bool {
+/// Whether what the statement gives must be there before its transaction commits: `pg_notify` and the functions of advisory
+/// locks act while rows are made.
+pub(crate) fn has_effects(statement: &Statement) -> bool {
+    let acts = |name: String| name == PG_NOTIFY || is_advisory(&name);
     let is_call = |expr: &Expr| match expr {
-        Expr::Function(call) => call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold(name) == PG_NOTIFY),
+        Expr::Function(call) => call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| acts(fold(name))),
         _ => false,
     };
     let look = |expr: &Expr| if is_call(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
@@ -65,11 +68,11 @@ impl Session {
     pub(crate) async fn with_notifications(
         &self,
         response: Response,
-        notifies: bool,
+        has_effects: bool,
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         let response = match response {
-            Response::Rows(mut rows) if notifies => {
+            Response::Rows(mut rows) if has_effects => {
                 let made: Vec<_> = rows.stream.try_collect().await?;
                 rows.stream = futures::stream::iter(made.into_iter().map(Ok)).boxed();
                 Response::Rows(rows)

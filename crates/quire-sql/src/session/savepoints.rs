@@ -42,7 +42,7 @@ impl Session {
         self.block = Block::Open(Box::new(transaction.clone()));
         let cursors = self.statement.cursors.lock().iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
         let settings = self.statement.settings.lock().clone();
-        let advisory_locks = self.advisory_locks.of_transaction();
+        let advisory_locks = self.advisory_locks.savepoint();
         let mark = transaction.locks().new_mark();
         self.savepoints.push(Savepoint { name, transaction, settings, cursors, advisory_locks, mark });
         Ok(())
@@ -72,7 +72,7 @@ impl Session {
         self.savepoints.truncate(at + 1);
         let Savepoint { transaction, settings, cursors, advisory_locks, mark, .. } = &self.savepoints[at];
         transaction.locks().release_since(*mark);
-        self.advisory_locks.keep(*advisory_locks);
+        self.advisory_locks.roll_back(*advisory_locks);
         self.block = Block::Open(Box::new(transaction.clone()));
         self.statement.settings.lock().restore(settings.clone());
         self.keep_cursors(|name, cursor| {

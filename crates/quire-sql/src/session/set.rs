@@ -111,6 +111,8 @@ impl Session {
             Block::Failed => State::IdleInFailedTransaction,
         };
         self.listed.rests(state, self.oldest_cursor());
+        // A cursor may have taken locks while its rows were sent.
+        self.release_advisory_locks();
         if let Some(lost) = self.advisory_locks.lost() {
             return Some((Duration::ZERO, lost));
         }

@@ -46,7 +46,7 @@ pub(crate) struct Savepoint {
     pub(crate) settings: Settings,
     /// The cursors that were open. Those that were closed since stay so.
     pub(crate) cursors: Vec<(String, Weak<CursorRows>)>,
-    /// Advisory locks that the transaction had.
+    /// Where the transaction's advisory locks go back to.
     pub(crate) advisory_locks: usize,
     /// The mark of the other locks that the transaction has taken since.
     pub(crate) mark: u64,

@@ -157,8 +157,8 @@ impl Session {
             Block::Open(_) | Block::Failed => Ok(false),
         };
         self.end_cursors(matches!(committed, Ok(true)));
-        // Given back once the statement is over: one that is stopped meanwhile would be told that nothing was committed.
-        self.advisory_locks.keep(0);
+        // The reply is awaited once the statement is over: one that is stopped meanwhile would be told that nothing was committed.
+        self.advisory_locks.roll_back(0);
         match committed {
             Ok(true) => {
                 self.statement.settings.lock().end_local();

@@ -82,6 +82,7 @@ impl Session {
         let set = self.statement.in_force();
         let locks_ahead = set.isolation == Isolation::ReadCommitted && !set.read_only && set.as_of.is_none();
         let rows = if locks_ahead { self.named_rows(&job, None) } else { None };
+        let advisory = self.advisory_locks.attempt();
         let announced = rows.as_ref().map(|rows| self.statement.engine.hosts.announce(&rows.names));
         if let Some(rows) = rows.as_ref().filter(|_| announced.as_ref().is_some_and(|announced| announced.is_contended))
             && self.may_join(&job)
@@ -97,6 +98,7 @@ impl Session {
         };
         let mut attempt = 1;
         loop {
+            self.advisory_locks.undo(advisory);
             let (locks, is_early) = (self.locker.begin(), early.is_some());
             let view = match early.take() {
                 Some(view) => view,

@@ -1,9 +1,12 @@
-//! Calls of functions that wait or stop others: their arguments get the types that PostgreSQL gives them.
+//! Calls of functions that wait, lock, or stop others: their arguments get the types that PostgreSQL gives them.
+
+use std::sync::LazyLock;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, SelectItem, SetExpr, Statement, Value,
 };
 use quire_functions::functions::CAST;
+use quire_optimizer::is_advisory;
 use quire_types::SqlType;
 
 use crate::syntax::casts::cast_to;
@@ -14,13 +17,19 @@ pub(crate) const SLEEP: &str = "pg_sleep";
 pub(crate) const AWAITED_SLEEP: &str = "quire_sleep";
 
 /// What is called, what it is for the planner, and the types of its arguments.
-const CALLS: [(&str, &str, &[SqlType]); 5] = [
-    (SLEEP, SLEEP, &[SqlType::Float8]),
-    ("pg_sleep_for", SLEEP, &[SqlType::Interval]),
-    ("pg_sleep_until", SLEEP, &[SqlType::Timestamptz]),
-    ("pg_cancel_backend", "pg_cancel_backend", &[SqlType::Int4]),
-    ("pg_terminate_backend", "pg_terminate_backend", &[SqlType::Int4, SqlType::Int8]),
-];
+static CALLS: LazyLock<[(&str, &str, Vec<SqlType>); 8]> = LazyLock::new(|| {
+    let same = |name: &'static str, types: Vec<SqlType>| (name, name, types);
+    [
+        same(SLEEP, vec![SqlType::Float8]),
+        ("pg_sleep_for", SLEEP, vec![SqlType::Interval]),
+        ("pg_sleep_until", SLEEP, vec![SqlType::Timestamptz]),
+        same("pg_cancel_backend", vec![SqlType::Int4]),
+        same("pg_terminate_backend", vec![SqlType::Int4, SqlType::Int8]),
+        same("pg_blocking_pids", vec![SqlType::Int4]),
+        same("pg_safe_snapshot_blocking_pids", vec![SqlType::Int4]),
+        same("pg_isolation_test_session_is_blocked", vec![SqlType::Int4, SqlType::Int4.array()]),
+    ]
+});
 
 fn name(function: &Function) -> Option<&Ident> {
     function.name.0.last()?.as_ident()
@@ -29,15 +38,21 @@ fn name(function: &Function) -> Option<&Ident> {
 fn known(function: &Function) -> Option<(&'static str, &'static [SqlType])> {
     let name = name(function)?;
     let found = CALLS.iter().find(|(called, ..)| name.value.eq_ignore_ascii_case(called))?;
-    Some((found.1, found.2))
+    Some((found.1, found.2.as_slice()))
 }
 
 /// The arguments of such a call with their types.
 pub(crate) fn typed_arguments(function: &Function) -> impl Iterator<Item = (&Expr, SqlType)> {
-    let types = known(function).map_or(&[][..], |(_, types)| types);
     let args = match &function.args {
-        FunctionArguments::List(list) if !types.is_empty() => list.args.as_slice(),
+        FunctionArguments::List(list) => list.args.as_slice(),
         _ => &[],
+    };
+    let locks = name(function).is_some_and(|name| is_advisory(&name.value.to_ascii_lowercase()));
+    let types: &'static [SqlType] = match known(function) {
+        Some((_, types)) => types,
+        None if locks && args.len() == 2 => &[SqlType::Int4, SqlType::Int4],
+        None if locks => &[SqlType::Int8],
+        None => &[],
     };
     args.iter().zip(types).filter_map(|(arg, ty)| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some((expr, *ty)),

@@ -24,7 +24,7 @@ const RELEASE_MAX: Duration = Duration::from_secs(1);
 
 /// What the transactions of one session take their locks with.
 pub(crate) struct Locker {
-    client: StorageClient,
+    pub(super) client: StorageClient,
     pub(crate) session: LockSession,
     settings: SharedSettings,
     listed: Arc<OpenSession>,
@@ -41,6 +41,18 @@ impl Locker {
     pub(crate) fn begin(self: &Arc<Self>) -> Arc<OwnedLocks> {
         let held = Held { locker: self.clone(), owner: self.client.transaction_locks(self.session), state: Mutex::default() };
         Arc::new(OwnedLocks(Locks(Some(Arc::new(held)))))
+    }
+
+    /// Shows and counts a wait, until the result is dropped.
+    pub(super) fn show_wait(&self, name: LockName) -> Box<dyn Send> {
+        let (wait, kind) = match name {
+            LockName::Advisory { .. } => (Wait::AdvisoryLock, "advisory"),
+            LockName::Table(_) | LockName::Commits(_) => (Wait::Table, "table"),
+            LockName::Key(..) | LockName::RowSet(..) => (Wait::Row, "row"),
+        };
+        metrics::counter!("quire_sql_lock_waits_total", "lock" => kind).increment(1);
+        metrics::counter!("quire_sql_turns_waited_total").increment(u64::from(wait == Wait::Row));
+        Box::new(ShownWait { _waiting: self.listed.clone().waits_for(wait), kind, began: clock::now() })
     }
 
     pub(crate) fn is_releasing(&self) -> bool {
@@ -118,18 +130,11 @@ impl Held {
         self.locker.is_releasing.fetch_or(is_being_told, Ordering::Relaxed);
     }
 
-    fn show_wait(&self, name: LockName) -> Box<dyn Send> {
-        let (wait, kind) =
-            if matches!(name, LockName::Table(_) | LockName::Commits(_)) { (Wait::Table, "table") } else { (Wait::Row, "row") };
-        metrics::counter!("quire_sql_lock_waits_total", "lock" => kind).increment(1);
-        metrics::counter!("quire_sql_turns_waited_total").increment(u64::from(wait == Wait::Row));
-        Box::new(ShownWait { _waiting: self.locker.listed.clone().waits_for(wait), kind, began: clock::now() })
-    }
-
     async fn ask(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<Taken, SqlError> {
         let set = self.locker.settings.lock().in_force().clone();
         let timeout = timeout.into_iter().chain(set.lock_timeout).min();
-        let patience = Patience { if_locked, timeout, deadlock_timeout: set.deadlock_timeout, on_wait: &|name| self.show_wait(name) };
+        let patience =
+            Patience { if_locked, timeout, deadlock_timeout: set.deadlock_timeout, on_wait: &|name| self.locker.show_wait(name) };
         let taken = match request {
             Request::Named(wanted) => self.owner.take(wanted, patience).await,
             Request::Rows(table, rows, mode) => self.owner.take_rows(table, rows, mode, patience).await,
@@ -264,6 +269,14 @@ impl Locks {
     /// Takes note of a snapshot as if a lock had brought it.
     pub(crate) fn note_view(&self, view: Arc<View>) {
         self.0.iter().for_each(|held| held.note_view(view.clone()));
+    }
+
+    /// Takes a snapshot, for a lock that has brought none.
+    pub(crate) async fn note_snapshot(&self) -> Result<(), SqlError> {
+        if let Some(held) = &self.0 {
+            held.note_view(held.locker.client.snapshot().await.map_err(client_error)?);
+        }
+        Ok(())
     }
 
     /// The error that asks for a restart of the statement. Where there can be none, it is what the client gets.

@@ -1,5 +1,7 @@
 //! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
 
+pub(crate) mod advisory_counts;
+pub(crate) mod advisory_locks;
 mod commit;
 pub(crate) mod cursor_places;
 pub(crate) mod cursor_rows;

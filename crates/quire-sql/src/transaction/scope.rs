@@ -22,6 +22,7 @@ use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
+use crate::transaction::advisory_locks::AdvisoryLocks;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::Locks;
 use crate::transaction::named_statements::Listed;
@@ -89,6 +90,8 @@ pub(crate) struct ScopeCell {
     backend_pid: i32,
     /// Prepared statements and cursors of the session.
     pub(crate) listed: Listed,
+    /// Those of the client's session, also within functions.
+    pub(crate) advisory_locks: AdvisoryLocks,
     /// What others tell the session.
     pub(crate) inbox: Arc<Inbox>,
     /// What the statement under way has said by `pg_notify`.
@@ -142,6 +145,7 @@ impl ScopeCell {
             database: FIRST_DATABASE.0,
             backend_pid: 0,
             listed: Listed::default(),
+            advisory_locks: AdvisoryLocks::default(),
             inbox: Arc::default(),
             saying: Mutex::default(),
             open_sessions: Arc::default(),
@@ -257,6 +261,7 @@ impl ScopeCell {
         ScopeCell {
             moments: caller.moments.clone(),
             own_sequences: caller.own_sequences.clone(),
+            advisory_locks: caller.advisory_locks.for_callee(),
             inbox: caller.inbox.clone(),
             listed: Listed { cursors: caller.listed.cursors.clone(), ..Listed::default() },
             imported: caller.imported.clone(),

@@ -69,7 +69,7 @@ impl Session {
             let is_nested = self.procedural.depth > 0 && self.procedural.may_commit && self.savepoints.is_empty();
             let may_commit = is_nested || is_outside && self.shared != Some(Shared::QueryString);
             let is_own = is_outside && self.shared.is_none();
-            let mut attempt = 1;
+            let (mut attempt, advisory) = (1, self.advisory_locks.attempt());
             loop {
                 let ended = self.procedural.ended;
                 if is_own {
@@ -97,6 +97,7 @@ impl Session {
                     Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX && ended == self.procedural.ended => {
                         tracing::debug!(attempt, %error, "a block lost to another transaction, trying again on a fresh snapshot");
                         self.statement.notices.clear();
+                        self.advisory_locks.undo(advisory);
                         attempt += 1;
                     }
                     done => return done,
@@ -114,7 +115,6 @@ impl Session {
             self.block = Block::None;
             self.implicit = false;
             self.savepoints.clear();
-            self.advisory_locks.keep(0);
             self.forget_stopped_end();
         }
     }

@@ -351,6 +351,7 @@ impl Host for SessionHost<'_> {
                 return Err(Error::new("2D000", format!("cannot {what} while a subtransaction is active")));
             }
             self.session.procedural.ended += 1;
+            self.session.advisory_locks.end_attempts();
             self.session.end_within(commits, chains).await.map_err(inner)
         }
         .boxed()

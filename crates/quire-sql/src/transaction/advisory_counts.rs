@@ -1,0 +1,203 @@
+//! How often, and until when, a session wants each of its advisory locks. This bookkeeping is pure; the storage leader has the locks.
+//!
+//! A statement that is restarted calls its functions again. So the changes of session-level counts are journaled, and a restart undoes
+//! them without releasing anything: the next attempt finds its locks, and what it does not take again is released when the statement ends.
+
+use std::collections::BTreeMap;
+
+use quire_client::AdvisoryLock;
+
+/// Until when a lock is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// Until it is unlocked as often as it was locked.
+    Session,
+    /// Until the transaction ends, or rolls back to an earlier savepoint.
+    Transaction,
+}
+
+/// A transaction-level lock.
+#[derive(Debug)]
+struct Taken {
+    /// The number of transaction-level locks that the session had taken before.
+    number: usize,
+    /// The depth in function calls of the outermost statement that has taken the lock.
+    depth: usize,
+}
+
+/// The advisory locks of one session. The leader has one hold for each entry of `session` and of `transaction`.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    /// A count of 0 is of a lock that only an undone attempt has taken.
+    session: BTreeMap<AdvisoryLock, u64>,
+    transaction: BTreeMap<AdvisoryLock, Taken>,
+    next_number: usize,
+    /// Each change of `session` by the statement under way, with the count before the change.
+    journal: Vec<(AdvisoryLock, u64)>,
+    /// How often undone attempts have unlocked a lock that is released by now. So many unlocks of the next attempt succeed.
+    unlocked: BTreeMap<AdvisoryLock, u64>,
+    /// Locks whose count an undone attempt has left at 0.
+    spare: Vec<AdvisoryLock>,
+    /// Holds that the leader is to release.
+    pub(super) unwanted: Vec<AdvisoryLock>,
+}
+
+impl Counts {
+    pub(super) fn is_empty(&self) -> bool {
+        self.session.is_empty() && self.transaction.is_empty()
+    }
+
+    /// Takes a lock once more if the session holds it at this level already.
+    pub(super) fn take_again(&mut self, lock: AdvisoryLock, level: Level, depth: usize) -> bool {
+        let is_held = match level {
+            Level::Session => self.session.contains_key(&lock),
+            Level::Transaction => self.transaction.contains_key(&lock),
+        };
+        if is_held {
+            self.add(lock, level, depth);
+        }
+        is_held
+    }
+
+    /// Counts a lock that the leader has granted.
+    pub(super) fn add(&mut self, lock: AdvisoryLock, level: Level, depth: usize) {
+        match level {
+            Level::Session => {
+                let count = self.session.entry(lock).or_default();
+                self.journal.push((lock, *count));
+                *count += 1;
+            }
+            Level::Transaction => {
+                let taken = self.transaction.entry(lock).or_insert(Taken { number: self.next_number, depth });
+                taken.depth = taken.depth.min(depth);
+                self.next_number += 1;
+            }
+        }
+    }
+
+    /// Unlocks a session-level lock once. False when the session does not hold it.
+    pub(super) fn unlock(&mut self, lock: AdvisoryLock) -> bool {
+        let Some(count) = self.session.get_mut(&lock).filter(|count| **count > 0) else {
+            let Some(left) = self.unlocked.get_mut(&lock).filter(|left| **left > 0) else { return false };
+            self.journal.push((lock, *left));
+            *left -= 1;
+            return true;
+        };
+        self.journal.push((lock, *count));
+        *count -= 1;
+        if *count == 0 {
+            self.session.remove(&lock);
+            self.unwanted.push(lock);
+        }
+        true
+    }
+
+    pub(super) fn unlock_all(&mut self) {
+        self.unwanted.extend(std::mem::take(&mut self.session).into_keys());
+    }
+
+    /// What [`Counts::roll_back`] goes back to.
+    pub(super) fn savepoint(&self) -> usize {
+        self.next_number
+    }
+
+    /// Releases the transaction-level locks that were taken since a savepoint. A function's rollback spares the locks of its callers,
+    /// whose queries may run beside the function.
+    pub(super) fn roll_back(&mut self, savepoint: usize, depth: usize) {
+        let Counts { transaction, unwanted, .. } = self;
+        transaction.retain(|lock, taken| {
+            let stays = taken.number < savepoint || taken.depth < depth;
+            unwanted.extend((!stays).then_some(*lock));
+            stays
+        });
+    }
+
+    /// What [`Counts::undo`] goes back to.
+    pub(super) fn attempt(&self) -> usize {
+        self.journal.len()
+    }
+
+    /// Restores the session-level counts as they were before an attempt.
+    pub(super) fn undo(&mut self, attempt: usize) {
+        if attempt >= self.journal.len() {
+            return;
+        }
+        let mut counts_before = BTreeMap::new();
+        for (lock, count) in self.journal.drain(attempt..) {
+            counts_before.entry(lock).or_insert(count);
+        }
+        for (lock, before) in counts_before {
+            match self.session.get_mut(&lock) {
+                Some(count) => {
+                    *count = before;
+                    self.spare.extend((before == 0).then_some(lock));
+                }
+                None => {
+                    self.unlocked.insert(lock, before);
+                }
+            }
+        }
+    }
+
+    /// No attempt so far will be undone.
+    pub(super) fn end_attempts(&mut self) {
+        self.journal = vec![];
+        self.unlocked.clear();
+        for lock in std::mem::take(&mut self.spare) {
+            if self.session.get(&lock) == Some(&0) {
+                self.session.remove(&lock);
+                self.unwanted.push(lock);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lock(key: i64) -> AdvisoryLock {
+        AdvisoryLock { key, is_pair: false, is_shared: false, database: quire_types::FIRST_DATABASE.0 }
+    }
+
+    #[test]
+    fn a_session_level_lock_is_unlocked_as_often_as_it_was_locked() {
+        let mut counts = Counts::default();
+        assert!(!counts.take_again(lock(1), Level::Session, 0));
+        counts.add(lock(1), Level::Session, 0);
+        assert!(counts.take_again(lock(1), Level::Session, 0) && !counts.take_again(lock(1), Level::Transaction, 0));
+        assert!(counts.unlock(lock(1)) && counts.unwanted.is_empty());
+        assert!(counts.unlock(lock(1)) && counts.unwanted == [lock(1)]);
+        assert!(!counts.unlock(lock(1)) && counts.is_empty());
+    }
+
+    #[test]
+    fn a_rollback_spares_earlier_locks_and_those_of_callers() {
+        let mut counts = Counts::default();
+        counts.add(lock(1), Level::Transaction, 1);
+        let savepoint = counts.savepoint();
+        [1, 2, 3].into_iter().for_each(|key| counts.add(lock(key), Level::Transaction, 1));
+        assert!(counts.take_again(lock(3), Level::Transaction, 0));
+        counts.roll_back(savepoint, 1);
+        assert_eq!(counts.unwanted, [lock(2)]);
+        counts.roll_back(0, 0);
+        assert!(counts.is_empty());
+    }
+
+    #[test]
+    fn only_the_last_attempt_counts() {
+        let mut counts = Counts::default();
+        counts.add(lock(1), Level::Session, 0);
+        let attempt = counts.attempt();
+        assert!(counts.unlock(lock(1)));
+        [2, 3].into_iter().for_each(|key| counts.add(lock(key), Level::Session, 0));
+        for _ in 0..2 {
+            counts.undo(attempt);
+            assert!(counts.unlock(lock(1)) && !counts.unlock(lock(1)));
+            assert!(counts.take_again(lock(2), Level::Session, 0));
+        }
+        counts.end_attempts();
+        assert_eq!(counts.unwanted, [lock(1), lock(3)]);
+        assert!(counts.unlock(lock(2)) && counts.is_empty());
+    }
+}
