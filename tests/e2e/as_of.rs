@@ -159,7 +159,7 @@ async fn any_role_imports_a_snapshot_on_any_node_while_its_exporter_is_open() ->
     exporter.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
     let open: String = exporter.query_one("SELECT pg_catalog.pg_export_snapshot()", &[]).await?.get(0);
     admin.batch_execute("UPDATE accounts SET amount = 7").await?;
-    ensure!(admin.query("SELECT 1 FROM pg_locks", &[]).await?.is_empty());
+    ensure!(admin.query("SELECT 1 FROM pg_locks WHERE locktype = 'advisory'", &[]).await?.is_empty());
 
     ensure!(code(&importer, &import(&ended)).await? == "22023");
     importer.batch_execute("ROLLBACK").await?;

@@ -503,7 +503,7 @@ async fn two_big_copies_of_the_same_keys_make_one_table() -> Result<()> {
         );
         let failed: Vec<Said> = [&first, &second].into_iter().filter_map(|r| r.as_ref().err()).map(said).collect::<Result<_>>()?;
         ensure!(failed.len() == 1, "one wins: {first:?} {second:?}");
-        ensure!(["23505", "40001"].contains(&failed[0].code.as_str()), "{failed:?}");
+        ensure!(failed[0].code == "23505", "{failed:?}");
         ensure!(count(&one, "raced").await? == MANY);
         Ok(())
     })

@@ -1,27 +1,40 @@
 //! Hermitage's anomalies (github.com/ept/hermitage), level by level, between two compute nodes.
 //!
-//! Whether an anomaly happens is as in PostgreSQL, but for lost updates and their kind at READ COMMITTED, where Quire is stricter. How it is
-//! prevented differs: where PostgreSQL lets a writer wait for another, here nobody waits and the second to commit gets 40001.
+//! Anomalies happen, and sessions wait and fail, as in PostgreSQL. [`PMP_WRITE`] differs, and so does [`READ_NOT_GIVEN_BACK`], which
+//! PostgreSQL lets commit.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use quire_tests::Quire;
-use quire_tests::pg::{PgError, Protocol, Session};
+
+use crate::schedules;
 
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
-/// A case is a line a step: the session, the statement, and what it gives: `=>` rows (values between `|`, rows between blanks), or
-/// `!` an SQLSTATE.
+/// A [schedule](crate::schedules) whose sessions have begun a transaction.
 type Case = &'static str;
 
-/// G0, write cycles. PostgreSQL: the second writer waits, then writes over the first.
-const G0: Case = "
+/// G0, write cycles.
+const G0: [Case; 3] = [
+    "
 1 UPDATE test SET value = 11 WHERE id = 1
-2 UPDATE test SET value = 12 WHERE id = 1
+2 UPDATE test SET value = 12 WHERE id = 1 <waits for 1>
 1 UPDATE test SET value = 21 WHERE id = 2
 1 COMMIT
+2 <ends>
 1 SELECT * FROM test => 1|11 2|21
 2 UPDATE test SET value = 22 WHERE id = 2
-2 COMMIT !40001
+2 COMMIT
+1 SELECT * FROM test => 1|12 2|22
+",
+    G0_SNAPSHOT,
+    G0_SNAPSHOT,
+];
+const G0_SNAPSHOT: Case = "
+1 UPDATE test SET value = 11 WHERE id = 1
+2 UPDATE test SET value = 12 WHERE id = 1 <waits for 1>
+1 UPDATE test SET value = 21 WHERE id = 2
+1 COMMIT
+2 <ends> !40001
 1 SELECT * FROM test => 1|11 2|21
 ";
 
@@ -78,18 +91,19 @@ const G1C_ALLOWED: Case = "
 2 COMMIT
 ";
 
-/// OTV, observed transaction vanishes. PostgreSQL: the second writer waits, and its rows are there at the end.
+/// OTV, observed transaction vanishes.
 const OTV: [Case; 3] = [
     "
 1 UPDATE test SET value = 11 WHERE id = 1
 1 UPDATE test SET value = 19 WHERE id = 2
-2 UPDATE test SET value = 12 WHERE id = 1
+2 UPDATE test SET value = 12 WHERE id = 1 <waits for 1>
 1 COMMIT
+2 <ends>
 3 SELECT * FROM test => 1|11 2|19
 2 UPDATE test SET value = 18 WHERE id = 2
 3 SELECT * FROM test => 1|11 2|19
-2 COMMIT !40001
-3 SELECT * FROM test => 1|11 2|19
+2 COMMIT
+3 SELECT * FROM test => 1|12 2|18
 3 COMMIT
 ",
     OTV_SNAPSHOT,
@@ -98,11 +112,10 @@ const OTV: [Case; 3] = [
 const OTV_SNAPSHOT: Case = "
 1 UPDATE test SET value = 11 WHERE id = 1
 1 UPDATE test SET value = 19 WHERE id = 2
-2 UPDATE test SET value = 12 WHERE id = 1
+2 UPDATE test SET value = 12 WHERE id = 1 <waits for 1>
 1 COMMIT
 3 SELECT * FROM test => 1|11 2|19
-2 UPDATE test SET value = 18 WHERE id = 2
-2 COMMIT !40001
+2 <ends> !40001
 3 SELECT * FROM test => 1|11 2|19
 3 COMMIT
 ";
@@ -127,24 +140,51 @@ const PMP_SNAPSHOT: Case = "
 1 COMMIT
 ";
 
-/// PMP of a write. PostgreSQL: at READ COMMITTED the DELETE waits, and then finds that its row no longer matches.
-const PMP_WRITE: Case = "
+/// PMP of a write. At READ COMMITTED the DELETE is restarted after its wait, and deletes the row that matches now. PostgreSQL looks again
+/// only at the row that it has waited for, deletes nothing, and so allows the anomaly.
+const PMP_WRITE: [Case; 3] = [
+    "
 1 UPDATE test SET value = value + 10
 2 SELECT * FROM test => 1|10 2|20
-2 DELETE FROM test WHERE value = 20
+2 DELETE FROM test WHERE value = 20 <waits for 1>
 1 COMMIT
-2 COMMIT !40001
+2 <ends>
+2 COMMIT
+1 SELECT * FROM test => 2|30
+",
+    PMP_WRITE_SNAPSHOT,
+    PMP_WRITE_SNAPSHOT,
+];
+const PMP_WRITE_SNAPSHOT: Case = "
+1 UPDATE test SET value = value + 10
+2 SELECT * FROM test => 1|10 2|20
+2 DELETE FROM test WHERE value = 20 <waits for 1>
+1 COMMIT
+2 <ends> !40001
 1 SELECT * FROM test => 1|20 2|30
 ";
 
-/// P4, lost update. PostgreSQL allows it at READ COMMITTED.
-const P4: Case = "
+/// P4, lost update. READ COMMITTED allows it.
+const P4: [Case; 3] = [
+    "
 1 SELECT * FROM test WHERE id = 1 => 1|10
 2 SELECT * FROM test WHERE id = 1 => 1|10
 1 UPDATE test SET value = 11 WHERE id = 1
-2 UPDATE test SET value = 11 WHERE id = 1
+2 UPDATE test SET value = 11 WHERE id = 1 <waits for 1>
 1 COMMIT
-2 COMMIT !40001
+2 <ends>
+2 COMMIT
+",
+    P4_SNAPSHOT,
+    P4_SNAPSHOT,
+];
+const P4_SNAPSHOT: Case = "
+1 SELECT * FROM test WHERE id = 1 => 1|10
+2 SELECT * FROM test WHERE id = 1 => 1|10
+1 UPDATE test SET value = 11 WHERE id = 1
+2 UPDATE test SET value = 11 WHERE id = 1 <waits for 1>
+1 COMMIT
+2 <ends> !40001
 ";
 
 /// G-single, read skew.
@@ -193,7 +233,7 @@ const G_SINGLE_PREDICATES_SNAPSHOT: Case = "
 1 COMMIT
 ";
 
-/// G-single by a write predicate. PostgreSQL: at READ COMMITTED the DELETE finds nothing, above it fails at once.
+/// G-single by a write predicate. At READ COMMITTED the DELETE finds nothing, at the higher levels it fails at once.
 const G_SINGLE_WRITE: [Case; 3] = [
     "
 1 SELECT * FROM test WHERE id = 1 => 1|10
@@ -214,8 +254,7 @@ const G_SINGLE_WRITE_SNAPSHOT: Case = "
 2 UPDATE test SET value = 12 WHERE id = 1
 2 UPDATE test SET value = 18 WHERE id = 2
 2 COMMIT
-1 DELETE FROM test WHERE value = 20
-1 COMMIT !40001
+1 DELETE FROM test WHERE value = 20 !40001
 2 SELECT * FROM test => 1|12 2|18
 ";
 
@@ -225,8 +264,9 @@ const G_SINGLE_WRITE_2: Case = "
 2 SELECT * FROM test => 1|10 2|20
 2 UPDATE test SET value = 12 WHERE id = 1
 1 DELETE FROM test WHERE value = 20
-2 UPDATE test SET value = 18 WHERE id = 2
+2 UPDATE test SET value = 18 WHERE id = 2 <waits for 1>
 1 ROLLBACK
+2 <ends>
 2 COMMIT
 1 SELECT * FROM test => 1|12 2|18
 ";
@@ -338,34 +378,61 @@ const OTHER_ROWS: Case = "
 2 COMMIT
 ";
 
-/// Rows that a statement locks are as the commit finds them.
-const LOCKED: Case = "
+/// A row that was only locked is locked by the next session at every level.
+const LOCKED: [Case; 3] = [
+    "
 1 SELECT * FROM test WHERE id = 1 FOR UPDATE => 1|10
-2 SELECT * FROM test WHERE id = 1 FOR UPDATE => 1|10
+2 SELECT * FROM test WHERE id = 1 FOR UPDATE <waits for 1>
 1 UPDATE test SET value = 21 WHERE id = 2
 1 COMMIT
-2 UPDATE test SET value = 22 WHERE id = 2
-2 COMMIT !40001
+2 <ends> => 1|10
+2 UPDATE test SET value = value + 1 WHERE id = 2
+2 COMMIT
+1 SELECT * FROM test => 1|10 2|22
+",
+    LOCKED_SNAPSHOT,
+    LOCKED_SNAPSHOT,
+];
+const LOCKED_SNAPSHOT: Case = "
+1 SELECT * FROM test WHERE id = 1 FOR UPDATE => 1|10
+2 SELECT * FROM test WHERE id = 1 FOR UPDATE <waits for 1>
+1 UPDATE test SET value = 21 WHERE id = 2
+1 COMMIT
+2 <ends> => 1|10
+2 UPDATE test SET value = value + 1 WHERE id = 2 !40001
 1 SELECT * FROM test => 1|10 2|21
 ";
 
-/// Two may share a row; one that changes it comes too late.
+/// Two sessions share a row, and a session that changes the row waits for both.
 const SHARED: Case = "
 1 SELECT * FROM test WHERE id = 1 FOR SHARE => 1|10
 2 SELECT * FROM test WHERE id = 1 FOR SHARE => 1|10
-3 UPDATE test SET value = 11 WHERE id = 1
+3 UPDATE test SET value = 11 WHERE id = 1 <waits for 1>
 1 COMMIT
+2 SELECT * FROM test WHERE id = 1 FOR SHARE => 1|10
 2 COMMIT
-3 COMMIT !40001
-1 SELECT * FROM test => 1|10 2|20
+3 <ends>
+3 COMMIT
+1 SELECT * FROM test => 1|11 2|20
 ";
 
-/// A row that was locked and then changed by another.
-const LOCKED_TOO_LATE: Case = "
-1 SELECT * FROM test WHERE id = 1 FOR SHARE => 1|10
+/// A session locks a row that another is changing.
+const LOCKED_TOO_LATE: [Case; 3] = [
+    "
 2 UPDATE test SET value = 11 WHERE id = 1
+1 SELECT * FROM test WHERE id = 1 FOR SHARE <waits for 2>
 2 COMMIT
-1 COMMIT !40001
+1 <ends> => 1|11
+1 COMMIT
+",
+    LOCKED_TOO_LATE_SNAPSHOT,
+    LOCKED_TOO_LATE_SNAPSHOT,
+];
+const LOCKED_TOO_LATE_SNAPSHOT: Case = "
+2 UPDATE test SET value = 11 WHERE id = 1
+1 SELECT * FROM test WHERE id = 1 FOR SHARE <waits for 2>
+2 COMMIT
+1 <ends> !40001
 ";
 
 /// What a savepoint's statements locked is given back with them.
@@ -391,39 +458,16 @@ const READ_NOT_GIVEN_BACK: Case = "
 ";
 
 async fn run_case(quire: &Quire, level: usize, case: Case) -> Result<()> {
-    let mut sessions = vec![];
-    for number in 0..3 {
-        sessions.push(Session::open(&quire.addresses()[number % 2]).await?);
-    }
+    let sessions = schedules::sessions(quire, 2).await?;
     for sql in
         ["DROP TABLE IF EXISTS test", "CREATE TABLE test (id int PRIMARY KEY, value int)", "INSERT INTO test VALUES (1, 10), (2, 20)"]
     {
-        sessions[0].run(Protocol::Simple, sql).await?;
+        sessions[0].batch_execute(sql).await?;
     }
-    for session in &mut sessions {
-        session.run(Protocol::Simple, &format!("BEGIN ISOLATION LEVEL {}", LEVELS[level])).await?;
+    for session in &sessions {
+        session.batch_execute(&format!("BEGIN ISOLATION LEVEL {}", LEVELS[level])).await?;
     }
-    for (number, line) in case.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
-        let (who, step) = line.split_once(' ').context("a step has a session and a statement")?;
-        let (sql, rows) = step.split_once(" =>").map_or((step, None), |(sql, rows)| (sql, Some(rows.trim())));
-        let (sql, error) = sql.split_once(" !").map_or((sql, None), |(sql, code)| (sql, Some(code)));
-        // Rows come in no order of their own; the cases are written in the order of ids.
-        let sql = if sql.starts_with("SELECT") && !sql.contains("FOR ") { format!("{sql} ORDER BY id") } else { sql.to_string() };
-        let session = &mut sessions[who.parse::<usize>()? - 1];
-        let answer = session.run(Protocol::Simple, &sql).await;
-        let at = || format!("{}, line {number}: {line}", LEVELS[level]);
-        match (answer, error) {
-            (Err(PgError::Server(report)), Some(code)) => ensure!(report.code == code, "{}: {report:?}", at()),
-            (Err(error), _) => return Err(error).with_context(at),
-            (Ok(_), Some(_)) => anyhow::bail!("{}: no error", at()),
-            (Ok(answer), None) => {
-                let shown: Vec<String> =
-                    answer.rows.iter().map(|row| row.iter().flatten().cloned().collect::<Vec<_>>().join("|")).collect();
-                ensure!(rows.is_none_or(|rows| rows == shown.join(" ")), "{}: {shown:?}", at());
-            }
-        }
-    }
-    Ok(())
+    schedules::run(&sessions, case).await.context(LEVELS[level])
 }
 
 /// A test for each case, at each of its levels.
@@ -442,14 +486,14 @@ macro_rules! cases {
 }
 
 cases! {
-    g0_write_cycles: [G0; 3];
+    g0_write_cycles: G0;
     g1a_aborted_reads: [G1A; 3];
     g1b_intermediate_reads: G1B;
     g1c_circular_information_flow: G1C;
     otv_observed_transaction_vanishes: OTV;
     pmp_predicate_many_preceders: PMP;
-    pmp_of_a_write: [PMP_WRITE; 3];
-    p4_lost_update: [P4; 3];
+    pmp_of_a_write: PMP_WRITE;
+    p4_lost_update: P4;
     g_single_read_skew: G_SINGLE;
     g_single_by_predicates: G_SINGLE_PREDICATES;
     g_single_by_a_write: G_SINGLE_WRITE;
@@ -459,8 +503,8 @@ cases! {
     g2_by_keys_that_are_not_there: G2_ABSENT;
     g2_with_two_edges: G2_TWO_EDGES;
     other_rows_do_not_conflict: [OTHER_ROWS; 3];
-    rows_locked_for_update: [LOCKED; 3];
+    rows_locked_for_update: LOCKED;
     rows_locked_for_share: [SHARED; 3];
-    rows_locked_too_late: [LOCKED_TOO_LATE; 3];
+    rows_locked_too_late: LOCKED_TOO_LATE;
     a_savepoint_gives_back_locks_but_not_what_was_read: [LOCK_GIVEN_BACK, LOCK_GIVEN_BACK, READ_NOT_GIVEN_BACK];
 }

@@ -51,7 +51,7 @@ async fn its_scripts_run_in_each_protocol() -> Result<()> {
     pgbench(&quire, &["-i", "-q"]).await?;
     for script in ["tpcb-like", "simple-update", "select-only"] {
         for protocol in ["simple", "extended", "prepared"] {
-            let printed = pgbench(&quire, &["-n", "-b", script, "-M", protocol, "-c", "2", "-t", "20", "--max-tries", "1000"]).await?;
+            let printed = pgbench(&quire, &["-n", "-b", script, "-M", protocol, "-c", "2", "-t", "20"]).await?;
             ensure!(printed.contains("number of transactions actually processed: 40/40"), "{script} {protocol}\n{printed}");
             ensure!(printed.contains("number of failed transactions: 0 (0.000%)"), "{script} {protocol}\n{printed}");
         }

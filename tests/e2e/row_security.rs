@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::TryStreamExt;
-use quire_tests::Quire;
+use quire_tests::{Quire, blocked};
 use tokio_postgres::{Client, Config, NoTls};
 
 /// How often a policy changes.
@@ -69,20 +69,21 @@ async fn a_changed_policy_holds_everywhere_at_once() -> Result<()> {
     };
     tokio::time::timeout(PATIENCE, rounds).await.context("it takes too long")??;
 
-    // What was written under the old policy is not committed under the new one.
+    // What was written under the old policy is not committed under the new one: the change of the policy waits.
     admin.batch_execute("ALTER POLICY some ON t USING (a = 1)").await?;
     app.batch_execute("BEGIN; INSERT INTO t VALUES (-1, 1)").await?;
-    admin.batch_execute("ALTER POLICY some ON t USING (a = 2)").await?;
-    ensure!(code(&app, "COMMIT").await? == "40001");
-    // An old snapshot is read by the policies of now.
-    app.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+    let altered = blocked(&admin, "ALTER POLICY some ON t USING (a = 2)", &app).await?;
+    app.batch_execute("COMMIT").await?;
+    altered.rows().await?;
     ensure!(count(&app, "SELECT max(a)::int8 FROM t").await? == 2);
-    admin.batch_execute("ALTER POLICY some ON t USING (a = 3)").await?;
+    // An old snapshot is read by the policies of now.
+    app.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1 FROM pg_class LIMIT 1").await?;
+    admin.batch_execute("DELETE FROM t WHERE a = 3; ALTER POLICY some ON t USING (a = 3)").await?;
     ensure!(count(&app, "SELECT max(a)::int8 FROM t").await? == 3);
     app.batch_execute("COMMIT").await?;
     // Who was exempt when it wrote must be when it commits.
     admin.batch_execute("ALTER ROLE app BYPASSRLS").await?;
-    app.batch_execute("BEGIN; INSERT INTO t VALUES (-1, 1)").await?;
+    app.batch_execute("BEGIN; INSERT INTO t VALUES (-2, 1)").await?;
     admin.batch_execute("ALTER ROLE app NOBYPASSRLS").await?;
     ensure!(code(&app, "COMMIT").await? == "42501");
     quire.stop().await

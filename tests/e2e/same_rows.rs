@@ -94,7 +94,7 @@ async fn those_that_wait_share_a_commit_and_each_has_its_own_answer() -> Result<
     Ok(())
 }
 
-/// What is cancelled has not happened, and what loses to another node happens once.
+/// What is cancelled has not happened, and what waits for another node happens once.
 #[tokio::test]
 async fn cancels_and_other_nodes_lose_no_count() -> Result<()> {
     let quire = Quire::builder().compute_nodes(2).start().await?;

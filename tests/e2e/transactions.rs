@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, program};
+use quire_tests::{Quire, blocked, program};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 async fn text(client: &Client, sql: &str) -> Result<String> {
@@ -35,10 +35,11 @@ async fn a_client_can_ask_what_became_of_its_transaction() -> Result<()> {
     ensure!(text(&one, &status(&committed)).await? == "in progress");
     ensure!(text(&two, &status(&committed)).await? == "unknown");
 
-    two.batch_execute("BEGIN").await?;
+    // Only the log refuses a transaction whose reads are outdated.
+    two.batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE").await?;
     let aborted = text(&two, "SELECT quire_txn_id()").await?;
     ensure!(aborted != committed);
-    two.batch_execute("UPDATE t SET b = 3 WHERE a = 1").await?;
+    two.batch_execute("INSERT INTO t SELECT 2, b FROM t WHERE a = 1").await?;
     one.batch_execute("COMMIT").await?;
     ensure!(refused(&two, "COMMIT").await? == "40001");
     one.batch_execute("BEGIN").await?;
@@ -68,7 +69,7 @@ async fn a_deferred_key_is_certified_as_others_are() -> Result<()> {
     one.batch_execute("BEGIN; INSERT INTO t VALUES (3)").await?;
     two.batch_execute("BEGIN; INSERT INTO t VALUES (3)").await?;
     one.batch_execute("COMMIT").await?;
-    ensure!(refused(&two, "COMMIT").await? == "40001");
+    ensure!(refused(&two, "COMMIT").await? == "23505");
 
     // The one sees the other's row, which came after its first statement.
     two.batch_execute("BEGIN; INSERT INTO t VALUES (10)").await?;
@@ -79,8 +80,9 @@ async fn a_deferred_key_is_certified_as_others_are() -> Result<()> {
     // 1 is free once the one has committed, which it does not: its row 2 is a second 3.
     one.batch_execute("BEGIN; UPDATE t SET a = a + 1 WHERE a < 3").await?;
     two.batch_execute("BEGIN; INSERT INTO t VALUES (1)").await?;
-    ensure!(refused(&two, "COMMIT").await? == "23505");
+    let commit = blocked(&two, "COMMIT", &one).await?;
     ensure!(refused(&one, "COMMIT").await? == "23505");
+    ensure!(commit.code().await? == "23505");
     ensure!(text(&two, "SELECT string_agg(a::text, ',' ORDER BY a) FROM t").await? == "1,2,3,4");
     Ok(())
 }
@@ -193,13 +195,13 @@ async fn a_block_reads_its_own_row_and_inserts_without_a_snapshot() -> Result<()
     one.batch_execute("COMMIT").await?;
     ensure!(text(&two, "SELECT (SELECT count(*) FROM log) || ',' || (SELECT count(*) FROM child)").await? == "2,2");
 
-    // A row that another changed in the meantime is the transaction's own, until COMMIT says that it is not.
+    // The transaction's own row needs no snapshot, because others who change that row wait.
     one.batch_execute("BEGIN").await?;
     one.execute(&update, &[&2i32, &1i32]).await?;
-    two.batch_execute("UPDATE t SET b = 0 WHERE a = 2").await?;
+    let doubled = blocked(&two, "UPDATE t SET b = 2 * b WHERE a = 2 RETURNING b", &one).await?;
     ensure!(b(one.query(&select, &[&2i32]).await?) == [21]);
-    ensure!(refused(&one, "COMMIT").await? == "40001");
-    ensure!(text(&two, "SELECT b FROM t WHERE a = 2").await? == "0");
+    one.batch_execute("COMMIT").await?;
+    ensure!(doubled.rows().await? == ["42"]);
     Ok(())
 }
 
