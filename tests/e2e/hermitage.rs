@@ -1,7 +1,6 @@
 //! Hermitage's anomalies (github.com/ept/hermitage), level by level, between two compute nodes.
 //!
-//! Anomalies happen, and sessions wait and fail, as in PostgreSQL. [`PMP_WRITE`] differs, and so does [`READ_NOT_GIVEN_BACK`], which
-//! PostgreSQL lets commit.
+//! Anomalies happen, and sessions wait and fail, as in PostgreSQL. Only [`PMP_WRITE`] differs.
 
 use anyhow::{Context, Result};
 use quire_tests::Quire;
@@ -363,8 +362,7 @@ const G2_TWO_EDGES: [Case; 3] = [
 2 COMMIT
 3 SELECT * FROM test => 1|10 2|25
 3 COMMIT
-1 UPDATE test SET value = 0 WHERE id = 1
-1 COMMIT !40001
+1 UPDATE test SET value = 0 WHERE id = 1 !40001
 ",
 ];
 
@@ -453,8 +451,7 @@ const READ_NOT_GIVEN_BACK: Case = "
 1 ROLLBACK TO s
 2 UPDATE test SET value = 11 WHERE id = 1
 2 COMMIT
-1 INSERT INTO test VALUES (3, 30)
-1 COMMIT !40001
+1 INSERT INTO test VALUES (3, 30) !40001
 ";
 
 async fn run_case(quire: &Quire, level: usize, case: Case) -> Result<()> {
