@@ -6,12 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
 use quire_types::{KeyAssert, RowId, TableId, TableRead};
 use roaring::RoaringTreemap;
 
 /// Rows and keys of one table that are named one by one; more, and the whole table counts as read. They are 12 bytes of log each.
 const NAMED_MAX: usize = 65_536;
+/// Rows of one table in a [`ReadSample`]. A sample is checked after each statement, so its size must not grow with the transaction.
+const SAMPLED_ROWS_MAX: usize = 256;
 
 /// The reads of one transaction.
 #[derive(Debug, Default)]
@@ -26,6 +29,25 @@ struct OfTable {
     whole: bool,
     rows: RoaringTreemap,
     absent: BTreeSet<KeyAssert>,
+    last_absent: Option<AbsentKeys>,
+}
+
+/// Values of a unique key that no row had.
+#[derive(Clone, Debug)]
+pub(crate) struct AbsentKeys {
+    pub(crate) ordinal: u32,
+    /// No two are equal.
+    pub(crate) values: RecordBatch,
+}
+
+/// A part of what was read of one table, small enough to check before the commit.
+pub(crate) struct ReadSample {
+    pub(crate) table: TableId,
+    pub(crate) whole: bool,
+    /// Ascending.
+    pub(crate) rows: Vec<RowId>,
+    /// Of the last lookup that has missed keys.
+    pub(crate) absent: Option<AbsentKeys>,
 }
 
 /// Where the scans of one table say what they read.
@@ -81,9 +103,27 @@ impl ReadsOf {
             self.note_whole();
         }
     }
+
+    /// Keeps the values of keys that [`ReadsOf::note_keys`] has got as absent, for the sample.
+    pub(crate) fn note_absent_values(&self, absent: AbsentKeys) {
+        self.with(|of| of.last_absent = Some(absent));
+    }
 }
 
 impl Reads {
+    /// A sample for each table that was read.
+    pub(crate) fn samples(&self) -> Vec<ReadSample> {
+        let sample = |(table, of): (&TableId, &OfTable)| ReadSample {
+            table: *table,
+            whole: of.whole,
+            rows: of.rows.iter().take(SAMPLED_ROWS_MAX).map(RowId).collect(),
+            absent: of.last_absent.clone(),
+        };
+        let mut samples: Vec<ReadSample> = self.tables.lock().iter().map(sample).collect();
+        samples.retain(|sample| sample.whole || !sample.rows.is_empty() || sample.absent.is_some());
+        samples
+    }
+
     /// Adds what was read to what a commit asserts.
     pub(crate) fn add_to(&self, commit: &mut BTreeMap<TableId, TableRead>) {
         for (table, of) in self.tables.lock().iter() {

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray};
+use arrow::array::{ArrayRef, AsArray, BooleanArray};
+use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Int64Type, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::Session;
@@ -21,7 +22,7 @@ use quire_types::{ColumnDef, RowId, SqlType};
 
 use crate::execution::task_context::task_context;
 use crate::table::provider::{QuireTable, tabulated};
-use crate::table::read_set::ReadsOf;
+use crate::table::read_set::{AbsentKeys, ReadsOf};
 use crate::table::scan_exec::{Expected, ScanExec};
 use crate::table::unique_key::UniqueKey;
 
@@ -118,8 +119,13 @@ impl QuireTable {
             let columns: Vec<usize> = (0..key.positions.len()).collect();
             present.extend(asserts(&batch.project(&columns)?)?);
         }
-        let absent = asserts(&wanted)?.into_iter().filter(|key| !present.contains(key));
-        reads.note_keys(rows, absent);
+        let is_absent: BooleanArray = asserts(&wanted)?.iter().map(|key| Some(!present.contains(key))).collect();
+        let absent = filter_record_batch(&wanted, &is_absent)?;
+        reads.note_keys(rows, asserts(&absent)?);
+        if absent.num_rows() > 0 {
+            let values = key.distinct(&absent).map_err(|e| DataFusionError::External(Box::new(e)))?;
+            reads.note_absent_values(AbsentKeys { ordinal: key.ordinal, values });
+        }
         Ok(())
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod named_statements;
 pub(crate) mod notifications;
 pub(crate) mod old_snapshots;
 pub(crate) mod open_sessions;
+mod outdated_reads;
 pub(crate) mod pending_write;
 pub(crate) mod pinned_ids;
 pub(crate) mod progress;

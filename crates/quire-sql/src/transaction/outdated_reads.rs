@@ -1,0 +1,61 @@
+//! Fails a SERIALIZABLE transaction at a statement once it is certain that the log will refuse the commit.
+//!
+//! The log refuses a transaction with changes if another transaction has written what it read. PostgreSQL reports such a write skew at the
+//! first statement after the other commit, and the application does no further work in vain. This check looks only at a sample of the
+//! reads, so it may miss a conflict. The log certifies all reads.
+
+use quire_client::{StorageClient, View};
+use quire_scan::OwnRows;
+use quire_types::Outcome;
+
+use crate::SqlError;
+use crate::base::errors::{client_error, outcome_error, scan_error};
+use crate::table::page_reader::PageColumns;
+use crate::table::permits::Permit;
+use crate::table::read_set::ReadSample;
+use crate::table::stored_keys::KeyRows;
+use crate::table::unique_key::UniqueKey;
+use crate::transaction::state::Transaction;
+
+impl Transaction {
+    /// Whether the log will certify the transaction's reads. It does not for a transaction without changes.
+    pub(crate) fn has_reads_to_certify(&self) -> bool {
+        self.certified_reads().is_some() && self.has_changes()
+    }
+
+    /// 40001 if a commit since the transaction's snapshot has written what the transaction read.
+    pub(crate) async fn check_reads(&self, client: &StorageClient, source: &PageColumns) -> Result<(), SqlError> {
+        let samples = self.certified_reads().map(|reads| reads.samples()).unwrap_or_default();
+        if samples.is_empty() {
+            return Ok(());
+        }
+        let newest = client.snapshot().await.map_err(client_error)?;
+        for sample in &samples {
+            if self.is_outdated(sample, &newest, source).await? {
+                return Err(outcome_error(&Outcome::ReadConflict { table: sample.table }, |id| self.catalog().tables.get(&id).cloned()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_outdated(&self, sample: &ReadSample, newest: &View, source: &PageColumns) -> Result<bool, SqlError> {
+        let id = sample.table;
+        let (Some(then), Some(now)) = (self.view().tables.get(&id), newest.tables.get(&id)) else { return Ok(false) };
+        let has_new_rows = now.next_row_id > then.next_row_id;
+        if sample.whole {
+            return Ok(has_new_rows || now.deleted.len() > then.deleted.len());
+        }
+        if now.deleted.first_among(&sample.rows).is_some() {
+            return Ok(true);
+        }
+        let (Some(absent), Some(table)) = (&sample.absent, self.view().catalog.tables.get(&id)) else { return Ok(false) };
+        // Another definition may have another key.
+        if !has_new_rows || newest.catalog.tables.get(&id).is_none_or(|current| current.version != table.version) {
+            return Ok(false);
+        }
+        let Some(key) = UniqueKey::of(table)?.into_iter().find(|key| key.ordinal == absent.ordinal) else { return Ok(false) };
+        let committed = source.rows(newest, Permit::for_constraint(table)).await.map_err(scan_error)?;
+        let rows = KeyRows { table: table.clone(), committed, own: OwnRows::default(), lsn: newest.lsn };
+        Ok(key.present(&absent.values, &rows, source).await?.contains(&true))
+    }
+}
