@@ -1,4 +1,4 @@
-"""Suites and what they need, from PyPI, npm and Debian's source packages into one folder. What is there is not fetched again."""
+"""Suites and what they need, from PyPI, npm, conda-forge and Debian's source packages into one folder. What is there is not fetched again."""
 
 import os
 import pathlib
@@ -71,6 +71,15 @@ class Shelf:
         # Scripts of packages would fetch programs from elsewhere.
         call("npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", *packages, cwd=folder)
         return folder
+
+    def conda(self, package: str, version: str) -> pathlib.Path:
+        """The folder with the programs of a package of conda-forge. It needs micromamba."""
+        prefix = self.folder / f"conda-{package}-{version}"
+        if not any(prefix.glob(f"conda-meta/{package}-{version}-*.json")):
+            shutil.rmtree(prefix, ignore_errors=True)
+            channel = ["--override-channels", "--channel", "conda-forge"]
+            call("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, *channel, f"{package}=={version}")
+        return prefix / "bin"
 
     def debian_source(self, package: str, version: str | None = None) -> pathlib.Path:
         """What Debian builds the package from, for suites that are in no other package. The newest, if no version is asked for."""
