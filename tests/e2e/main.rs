@@ -41,6 +41,7 @@ mod notifications;
 mod old_snapshots;
 mod open_files;
 mod ordered_grouping;
+mod ordered_sequences;
 mod passwords;
 mod pg_dump;
 mod pgbench;

@@ -4,6 +4,8 @@
 //! back, fails or restarts; what a node had left is a gap. Blocks carry the sequence's epoch: `setval` and ALTER SEQUENCE begin the
 //! next one, and a block of an earlier epoch is thrown away by the first statement whose snapshot shows it.
 //!
+//! Blocks put the values of different nodes out of order. With `quire.ordered_sequences` each call takes just its own values from the log.
+//!
 //! A sequence that the transaction itself has made or altered is not in the log yet: the session moves it, and the commit carries
 //! where it has come.
 
@@ -48,28 +50,43 @@ impl Sequences {
             if let Some(values) = self.blocks.lock().next(seen, count) {
                 return Ok(values);
             }
-            self.take(seen, count).await?;
+            let block_values = |newest: &SequenceDef| {
+                let (size, left) = self.blocks.lock().next_size(newest);
+                size.max(newest.cache.unsigned_abs()).max(count.saturating_sub(left))
+            };
+            let (sequence, run) = self.take(seen, block_values).await?;
+            let mut blocks = self.blocks.lock();
+            let (size, _) = blocks.next_size(&sequence);
+            blocks.keep(&sequence, run, size);
         }
     }
 
-    /// Takes another block, by a log entry of its own.
-    async fn take(&self, seen: &SequenceDef, count: u64) -> Result<(), SqlError> {
+    /// The next `count` values without a block: they come after all values that any node has given out.
+    async fn next_ordered(&self, seen: &SequenceDef, count: usize) -> Result<Vec<i64>, SqlError> {
+        let _one = self.refill.lock().await;
+        let mut values = Vec::with_capacity(count);
+        while values.len() < count {
+            let missing = (count - values.len()) as u64;
+            let (sequence, (first, taken)) = self.take(seen, move |_| missing).await?;
+            values.extend(std::iter::successors(Some(first), |value| value.checked_add(sequence.increment)).take(taken as usize));
+        }
+        Ok(values)
+    }
+
+    /// Takes values by a log entry of its own, at most as many as `wanted` says of the newest definition. Returns that definition, the
+    /// first value and the number of values.
+    async fn take(&self, seen: &SequenceDef, wanted: impl Fn(&SequenceDef) -> u64) -> Result<(Arc<SequenceDef>, (i64, u64)), SqlError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
             let Some(sequence) = view.catalog.sequences.get(&seen.id).filter(|now| identity(now) == identity(seen)).cloned() else {
                 return Err(SqlError::new("42P01", format!("relation \"{}\" does not exist", seen.name)));
             };
             self.blocks.lock().forget_dropped(&view.catalog);
-            let (size, left) = self.blocks.lock().next_size(&sequence);
-            let wanted = size.max(sequence.cache.unsigned_abs()).max(count.saturating_sub(left));
-            let Some((first, taken, to)) = sequence.take(wanted) else { return Err(exhausted(&sequence)) };
+            let Some((first, taken, to)) = sequence.take(wanted(&sequence)) else { return Err(exhausted(&sequence)) };
             let mut transaction = Transaction::begin(view, Isolation::ReadCommitted, false, 0);
             transaction.change("nextval()", CatalogChange::MoveSequence { id: sequence.id, from: sequence.position, to })?;
             match self.client.commit(transaction.to_commit()?).await.map_err(client_error)? {
-                Outcome::Committed(_) => {
-                    self.blocks.lock().keep(&sequence, (first, taken), size);
-                    return Ok(());
-                }
+                Outcome::Committed(_) => return Ok((sequence, (first, taken))),
                 Outcome::CatalogConflict(_) => {}
                 other => return Err(outcome_error(&other, |_| None)),
             }
@@ -160,7 +177,10 @@ impl ScopeCell {
             return Ok(vec![]);
         }
         let (sequence, committed) = self.sequence(id)?;
-        let values = if committed {
+        let is_ordered = sequence.cache == 1 && self.settings().lock().in_force().ordered_sequences;
+        let values = if committed && is_ordered {
+            self.sequences()?.next_ordered(&sequence, count).await?
+        } else if committed {
             self.sequences()?.next(&sequence, count as u64).await?
         } else {
             let mut own = self.own_sequences().lock();
