@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python clippy deny build warnings packages tests docs chaos contention contention-slice upgrade sim random-queries clients isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -67,7 +67,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python deny build warnings packages isolation-slice tests ## all checks: what CI runs
+test: setup-tests fmt python javascript deny build warnings packages applications-slice isolation-slice tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -76,6 +76,9 @@ fmt:
 
 python:
 	@$(TIMED) python scripts/lint-python.sh
+
+javascript:
+	@$(TIMED) js scripts/lint-javascript.sh
 
 clippy: checkout rocksdb ## the lints alone, while editing: quicker than a build, once it has checked the libraries
 	@$(TIMED) clippy cargo clippy $(BUILD) --all-targets -- -D warnings
@@ -115,6 +118,15 @@ random-queries: setup-tests release ## random statements on PostgreSQL and on Qu
 
 clients: setup-tests release ## the test suites of PostgreSQL's clients, from their packages, on PostgreSQL and on Quire; SUITES='asyncpg django' runs some, ARGS= passes more
 	@cd tests && PYTHONPATH=../benches PYTHONDONTWRITEBYTECODE=1 python3 -m clients --quire $(BIN) --packages $(CACHE)/clients --out $(CURDIR)/reports/clients $(ARGS) $(SUITES)
+
+APPLICATIONS := env PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 python3 -m applications --quire $(BIN) --packages $(CACHE)/clients --out reports/applications
+
+applications: setup-tests $(if $(filter postgres,$(ON)),,release) ## six applications, from their packages, migrate and serve four clients over two compute nodes; APPS='gitea pg-boss' runs some, ON=postgres on PostgreSQL
+	@$(APPLICATIONS) --on $(or $(ON),quire) $(APPS)
+
+# Of what was built last. procrastinate calls no other host, so it needs no network namespace, which containers may refuse.
+applications-slice:
+	@$(TIMED) apps $(APPLICATIONS) --host-network procrastinate
 
 ISOLATION := env PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 python3 -m isolation --quire $(BIN) --packages $(CACHE)/clients --out reports/isolation
 

@@ -29,6 +29,7 @@ if [ "${1:-}" = tests ]; then
     has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql-contrib)
     # The isolation specs are in PostgreSQL's source package, which dpkg-source unpacks. isolationtester comes with the server.
     ! has apt-get || has dpkg-source || packages+=(dpkg-dev)
+    has npm || packages+=(npm) # for eslint and tsc
 fi
 
 if [ ${#packages[@]} -gt 0 ]; then
