@@ -11,12 +11,28 @@ use crate::SqlError;
 use crate::dml::table_change::ChangedRows;
 use crate::dml::table_writer::WriteTarget;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::arrow_error;
+use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::row_locks::{FoundRows, concurrent, key_names, row_key};
 use crate::transaction::state::Transaction;
 
 /// A transaction that holds more locks does not lock the keys that go. An insert of such a key then fails at once instead of waiting.
 const LEAVING_LOCKS_MAX: usize = 8192;
+
+impl WriteTarget {
+    pub(super) fn row_key(&self) -> Option<&UniqueKey> {
+        row_key(&self.table).and_then(|ordinal| self.keys.iter().find(|key| key.ordinal == ordinal))
+    }
+
+    /// Rows of the table as they are locked; `None` for a table that no other transaction knows.
+    fn found_rows<'a>(&'a self, ids: &'a [u64], rows: &RecordBatch, transaction: &Transaction) -> Result<Option<FoundRows<'a>>, SqlError> {
+        if !self.scope.is_shared(self.table.id) {
+            return Ok(None);
+        }
+        transaction.check_visible(self.table.id, ids)?;
+        let keys = self.row_key().map(|key| key.project(rows).map(|values| (key, values))).transpose()?;
+        Ok(Some(FoundRows { table: &self.table, ids, keys }))
+    }
+}
 
 impl StatementContext {
     /// Locks rows that were found in the current scope, and have these ids and values, to change them in a mode.
@@ -27,14 +43,20 @@ impl StatementContext {
         mode: LockMode,
         transaction: &Transaction,
     ) -> Result<(), SqlError> {
-        let (scope, table) = (self.cell.get(), &target.table);
-        if !scope.is_shared(table.id) {
-            return Ok(());
-        }
-        transaction.check_visible(table.id, ids)?;
-        let key = row_key(table).and_then(|ordinal| target.keys.iter().find(|key| key.ordinal == ordinal));
-        let keys = key.map(|key| Ok::<_, SqlError>((key, key.project(rows)?))).transpose()?;
-        scope.lock_rows(&FoundRows { table, ids, keys }, mode, IfLocked::Wait, &self.engine.source).await
+        let Some(found) = target.found_rows(ids, rows, transaction)? else { return Ok(()) };
+        self.cell.get().lock_rows(&found, mode, IfLocked::Wait, &self.engine.source).await
+    }
+
+    /// Likewise; see [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
+    pub(super) async fn lock_or_find_changed(
+        &self,
+        target: &WriteTarget,
+        (ids, rows): (&[u64], &RecordBatch),
+        mode: LockMode,
+        transaction: &Transaction,
+    ) -> Result<Vec<usize>, SqlError> {
+        let Some(found) = target.found_rows(ids, rows, transaction)? else { return Ok(vec![]) };
+        self.cell.get().lock_or_find_changed(&found, mode, IfLocked::Wait, &self.engine.source).await
     }
 
     /// Locks the values of unique keys that the rows lose. Whoever inserts or references one of them then waits.
@@ -61,6 +83,7 @@ impl StatementContext {
         }
         if !wanted.is_empty() {
             self.cell.get().lock_keys(table.id, wanted, LEAVING_LOCKS_MAX).await?;
+            target.scope.locks.need_at_commit();
         }
         Ok(())
     }

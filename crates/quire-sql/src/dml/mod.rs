@@ -28,6 +28,7 @@ pub(crate) mod merge;
 pub(crate) mod modifying_ctes;
 pub(crate) mod named_rows;
 pub(crate) mod new_segments;
+pub(crate) mod newer_versions;
 pub(crate) mod on_conflict;
 pub(crate) mod partition_rows;
 pub(crate) mod point_statements;

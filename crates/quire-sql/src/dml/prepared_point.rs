@@ -458,8 +458,14 @@ impl StatementContext {
                 for found in self.find_rows(&table, &wanted, &all).await? {
                     batches.push(values.beside(found, parameters)?);
                 }
-                Box::pin(self.change_found(&table, Some(set), stream::iter(batches.into_iter().map(Ok)), Around::default(), transaction))
-                    .await?
+                Box::pin(self.change_found(
+                    &table,
+                    Some(set),
+                    Box::pin(stream::iter(batches.into_iter().map(Ok))),
+                    Around::default(),
+                    transaction,
+                ))
+                .await?
             }
             What::Delete { rows } => {
                 let Some(wanted) = rows.named(parameters) else { return Ok(None) };
@@ -469,7 +475,14 @@ impl StatementContext {
                 for found in self.find_rows(&table, &wanted, &all).await? {
                     batches.push(none.beside(found, &[])?);
                 }
-                Box::pin(self.change_found(&table, None, stream::iter(batches.into_iter().map(Ok)), Around::default(), transaction)).await?
+                Box::pin(self.change_found(
+                    &table,
+                    None,
+                    Box::pin(stream::iter(batches.into_iter().map(Ok))),
+                    Around::default(),
+                    transaction,
+                ))
+                .await?
             }
             What::Insert { targets, places } => {
                 let Some(row) = self.ready_row(&table, targets, places, parameters)? else { return Ok(None) };

@@ -5,19 +5,17 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement};
+use datafusion::sql::sqlparser::ast::Statement;
 use futures::StreamExt;
 use quire_client::{IfLocked, WantedLock};
-use quire_scan::OWN_SEGMENT_ROWS;
-use quire_types::{LockMode, LockName, Lsn, ROW_ID_FIELD, RowId, TableDef};
+use quire_types::{LockMode, LockName, Lsn, RowId, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, datafusion_error};
+use crate::dml::newer_versions::is_newer;
 use crate::dml::update_delete::table_rows;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::number;
-use crate::syntax::expressions::both;
 use crate::syntax::queries;
 use crate::transaction::state::Transaction;
 
@@ -66,9 +64,7 @@ impl StatementContext {
         self.cell.set(transaction.scope().at_newest([table.id])?);
         self.cell.permits.add_owned(table.id);
         let target = self.target_of(table.clone(), None);
-        let compared = |op, id: u64| Expr::BinaryOp { left: Box::new(target.column(ROW_ID_FIELD)), op, right: Box::new(number(id as i64)) };
-        let is_newer = both(compared(BinaryOperator::GtEq, from.0), compared(BinaryOperator::Lt, OWN_SEGMENT_ROWS));
-        let select = queries::select(target.items(vec![], vec![]), vec![target.relation()], Some(is_newer));
+        let select = queries::select(target.items(vec![], vec![]), vec![target.relation()], Some(is_newer(&target.alias, from)));
         let planned = query::plan(&self.context, Statement::Query(select)).await?;
         let (_, mut found) = query::start(&self.context, &planned).await?;
         let (keys, schema, mut newer) = (self.unique_keys(table)?, table.arrow_schema_nullable(), vec![]);

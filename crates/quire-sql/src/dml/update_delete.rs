@@ -14,7 +14,8 @@ use datafusion::sql::sqlparser::ast::{
     Assignment, Delete, Expr, FromTable, Ident, Query, SelectItem, Statement, TableFactor, TableWithJoins, Update, UpdateTableFromKind,
     With,
 };
-use futures::{Stream, StreamExt, stream};
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
 use quire_types::{LockMode, PolicyCommand, ROW_ID_FIELD, TableDef};
 use quire_walk::visit_expressions_mut;
 
@@ -24,6 +25,7 @@ use crate::base::result::{OutputColumn, WireType};
 use crate::dml::change_locks::same;
 use crate::dml::change_start::{Intent, WriteMode};
 use crate::dml::generated_columns::StoredColumns;
+use crate::dml::newer_versions::NewerVersions;
 use crate::dml::point_statements::RowsByKey;
 use crate::dml::policy_checks::{Checked, PolicyChecks};
 use crate::dml::returning::{Replaced, Returning, Written};
@@ -220,6 +222,9 @@ impl StatementContext {
         let row = row
             .filter(|(_, values)| !certified && !values.iter().any(calls_function))
             .and_then(|(row, values)| Some((row, self.over_table(&table, &values).ok()?)));
+        // To run a statement by a unique key again comes to the same, and takes no plan.
+        let follows_rows = view.is_none() && !transaction.is_repeatable() && !row.as_ref().is_some_and(|(row, _)| row.unique);
+        let newer = follows_rows.then(|| NewerVersions::new(query.clone(), alias.clone(), self.cell.get()));
         let mut joined = vec![];
         let found = match row {
             Some((row, values)) => {
@@ -246,7 +251,7 @@ impl StatementContext {
             Some(_) if is_users => self.policy_checks((&table, view.as_deref()), PolicyCommand::Update, Checked::New).await?,
             _ => None,
         };
-        self.change_found(&table, set.as_deref(), found, Around { returning, policies, view, whole }, transaction).await
+        self.change_found(&table, set.as_deref(), found, Around { returning, policies, view, whole, newer }, transaction).await
     }
 
     /// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
@@ -254,8 +259,8 @@ impl StatementContext {
         &mut self,
         table: &Arc<TableDef>,
         set: Option<&[usize]>,
-        mut found: impl Stream<Item = Result<RecordBatch, DataFusionError>> + Unpin,
-        Around { returning, policies, view, whole }: Around,
+        mut found: BoxStream<'static, Result<RecordBatch, DataFusionError>>,
+        Around { returning, policies, view, whole, mut newer }: Around,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
         let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
@@ -267,20 +272,17 @@ impl StatementContext {
         let schema = table.arrow_schema_nullable();
         let (mut count, mut shown) = (0, vec![]);
         change.locks_as_found = true;
-        while let Some(batch) = found.next().await {
+        loop {
+            let Some(batch) = found.next().await else {
+                let Some(newer) = &mut newer else { break };
+                let Some(again) = Box::pin(self.find_newer_versions(change.target(), newer, transaction)).await? else { break };
+                found = again.boxed();
+                continue;
+            };
             let batch = batch.map_err(datafusion_error)?;
-            if let Err(error) = self.lock_batch(&change, &batch, changed.as_ref(), transaction).await {
-                // The next attempt is to find none of its rows changed, so it gets the locks on the remaining ones too.
-                while transaction.locks().is_restart(&error)
-                    && let Some(batch) = found.next().await
-                {
-                    match self.lock_batch(&change, &batch.map_err(datafusion_error)?, changed.as_ref(), transaction).await {
-                        Err(other) if !transaction.locks().is_restart(&other) => return Err(other),
-                        Ok(()) | Err(_) => {}
-                    }
-                }
-                return Err(error);
-            }
+            let keeps_keys = changed.as_ref().map_or(Ok(false), |changed| changed.keeps_keys(&batch))?;
+            let mode = if keeps_keys { LockMode::Update } else { LockMode::Delete };
+            let batch = self.lock_batch(change.target(), (batch, mode), newer.as_mut(), transaction).await?;
             for batch in slices(batch, change.rows_at_once()) {
                 let mut batch = taken(&batch, operation, &mut change, transaction)?;
                 if batch.num_rows() == 0 {
@@ -312,26 +314,6 @@ impl StatementContext {
         }
         self.end_change(change, &operations, transaction).await?;
         Ok(Written { what, count, returning: returning.map(|returning| (returning, shown)) })
-    }
-
-    /// Locks the rows of a batch that the query has found: to delete them, or to change these columns.
-    async fn lock_batch(
-        &self,
-        change: &TableChange,
-        found: &RecordBatch,
-        changed: Option<&ChangedColumns>,
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
-        let table = &change.target().table;
-        let keeps_keys = changed.map(|changed| changed.keeps_keys(found)).transpose()?.unwrap_or(false);
-        let rows = table_rows(&table.arrow_schema_nullable(), found.columns()[1..=table.columns.len()].to_vec())?;
-        self.lock_found(
-            change.target(),
-            (&row_ids(found, 0), &rows),
-            if keeps_keys { LockMode::Update } else { LockMode::Delete },
-            transaction,
-        )
-        .await
     }
 
     /// RETURNING of a statement that changes rows, before it has run.
@@ -395,6 +377,8 @@ pub(crate) struct Around {
     pub(crate) view: Option<Arc<ChangedView>>,
     /// The mode of the statement, if the table is a part of the one that the statement names.
     pub(crate) whole: Option<WriteMode>,
+    /// How to find the new versions of rows that others have changed. Without it such a row restarts the statement.
+    pub(crate) newer: Option<NewerVersions>,
 }
 
 /// New versions of rows.

@@ -25,7 +25,9 @@ use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
     let id = of_session("quire_txn_id", DataType::Utf8, cell, |cell, _, rows| {
-        Ok(Arc::new(StringArray::from(vec![shown(cell.get().txn_id); rows])))
+        let scope = cell.get();
+        scope.locks.keep_id();
+        Ok(Arc::new(StringArray::from(vec![shown(scope.txn_id); rows])))
     });
     context.register_udf(id);
     context.register_udf(lock_rows::mark());

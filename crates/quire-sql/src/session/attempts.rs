@@ -51,12 +51,17 @@ impl Session {
         let (locks, notices) = (transaction.locks().clone(), self.statement.notices.len());
         let advisory = self.advisory_locks.attempt();
         let (mut restarts, mut escalated) = (0, vec![]);
+        // Functions that only read run beside the statement that calls them, and share its locks.
+        let is_alone = transaction.may_restart || !transaction.read_only;
         loop {
             let before = transaction.may_restart.then(|| transaction.clone());
-            locks.begin_attempt(restarts == 0 && !transaction.is_within_statement);
+            if is_alone {
+                locks.begin_attempt(restarts == 0 && !transaction.is_within_statement);
+            }
             self.statement.cell.set(transaction.scope());
             match (self.step(job.clone(), transaction).await, before) {
                 (Err(error), Some(before)) if locks.is_restart(&error) => *transaction = before,
+                (done, _) if !is_alone => return done,
                 (done, _) => {
                     locks.begin_attempt(false);
                     locks.release(escalated);

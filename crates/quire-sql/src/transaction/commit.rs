@@ -88,9 +88,11 @@ impl Transaction {
         }
     }
 
-    /// Whether its keys can be checked again: the log takes later checks, and its constraints are still those that it has checked.
+    /// Whether its keys can be checked again: the log takes later checks, it may take a new id, and its constraints are still those that it has checked.
     pub(crate) fn can_recheck(&self) -> bool {
-        self.locks().owner().is_some() && !self.changes.iter().any(|change| matches!(change, CatalogChange::ReplaceTable(_)))
+        self.locks().owner().is_some()
+            && self.locks().state().is_some_and(|state| !state.has_shown_id)
+            && !self.changes.iter().any(|change| matches!(change, CatalogChange::ReplaceTable(_)))
     }
 
     /// Whether it has done something because a key was not there, other than insert the key.

@@ -104,6 +104,8 @@ pub(super) struct State {
     pub(super) rows: LockedRows,
     /// The commit must not happen without the locks.
     pub(super) are_needed: bool,
+    /// The client may know the transaction's id, and ask for the outcome under that id.
+    pub(super) has_shown_id: bool,
 }
 
 /// Shows a wait in `pg_stat_activity`, and counts it.
@@ -343,6 +345,11 @@ impl Locks {
 
     pub(crate) fn lock_no_more_keys(&self) {
         self.state().into_iter().for_each(|mut state| state.leaves_keys = true);
+    }
+
+    /// The client is told the transaction's id, so the transaction must not commit under another one.
+    pub(crate) fn keep_id(&self) {
+        self.state().into_iter().for_each(|mut state| state.has_shown_id = true);
     }
 
     /// Whether the commit has something to certify for the locks alone.

@@ -87,10 +87,29 @@ impl Scope {
         if_locked: IfLocked,
         source: &PageColumns,
     ) -> Result<(), SqlError> {
+        if self.lock_or_find_changed(found, mode, if_locked, source).await?.is_empty() {
+            return Ok(());
+        }
+        if let Some(mut state) = self.locks.state()
+            && let Some((_, contended)) = &mut state.large
+        {
+            *contended = Some(found.table.id);
+        }
+        Err(self.locks.restart(concurrent("update")))
+    }
+
+    /// Likewise, but at READ COMMITTED it gives the places of the rows that have changed, ascending, instead of restarting the statement.
+    pub(crate) async fn lock_or_find_changed(
+        &self,
+        found: &FoundRows<'_>,
+        mode: LockMode,
+        if_locked: IfLocked,
+        source: &PageColumns,
+    ) -> Result<Vec<usize>, SqlError> {
         let (table, locks) = (found.table.id, &self.locks);
         let rows: Vec<RowId> = found.ids.iter().filter(|id| **id < OWN_SEGMENT_ROWS).map(|id| RowId(*id)).collect();
         if rows.is_empty() || !self.is_shared(table) {
-            return Ok(());
+            return Ok(vec![]);
         }
         let are_few = rows.len() <= FEW_ROWS_MAX;
         if !are_few {
@@ -108,11 +127,24 @@ impl Scope {
             locks.take(&wanted, if_locked, self.view.lsn).await?;
         }
         let changed = self.changed(found, mode, source).await?;
-        if let Some(first) = changed.first() {
-            return Err(Box::pin(self.conflict(found, (*first, &changed), (mode, if_locked), source)).await?);
+        let Some(first) = changed.first() else {
+            self.note_locked(table, &rows, mode, is_set);
+            return Ok(changed);
+        };
+        if self.is_repeatable {
+            return Err(Box::pin(self.conflict(found, *first, mode, source)).await?);
         }
-        self.note_locked(table, &rows, mode, is_set);
-        Ok(())
+        // A bitmap does not have the new versions of these rows. Their keys keep them as they are until the statement comes to them.
+        if is_set && found.keys.is_some() && locks.count() + changed.len() <= KEY_LOCKS_MAX {
+            let wanted = found.wanted(mode)?;
+            let wanted: Vec<_> = changed.iter().filter_map(|place| wanted[*place]).map(|lock| WantedLock { row: None, ..lock }).collect();
+            locks.take(&wanted, if_locked, self.view.lsn).await?;
+        }
+        // The rows of a locking clause count only once its statement has them all.
+        if matches!(mode, LockMode::Update | LockMode::Delete) {
+            self.note_locked(table, &rows, mode, is_set);
+        }
+        Ok(changed)
     }
 
     /// Locks rows by a bitmap. Gives the names of the table's keys that others hold, if there are any.
@@ -160,7 +192,7 @@ impl Scope {
             let mut changed = self.changed(&looked_at, mode, source).await?;
             changed.retain(|place| is_granted[*place]);
             if let Some(first) = changed.first().filter(|_| self.is_repeatable) {
-                return Err(Box::pin(self.conflict(&looked_at, (*first, &changed), (mode, IfLocked::Fail), source)).await?);
+                return Err(Box::pin(self.conflict(&looked_at, *first, mode, source)).await?);
             }
             changed.iter().for_each(|place| is_granted[*place] = false);
             self.locks.release(changed.iter().map(|place| (wanted[*place].name, mode)).collect());
@@ -208,32 +240,11 @@ impl Scope {
         Ok(Some(!key.present(&values, &rows, source).await?.contains(&false)))
     }
 
-    /// The error of a statement that has found rows changed.
-    async fn conflict(
-        &self,
-        found: &FoundRows<'_>,
-        (first, changed): (usize, &[usize]),
-        (mode, if_locked): (LockMode, IfLocked),
-        source: &PageColumns,
-    ) -> Result<SqlError, SqlError> {
-        if self.is_repeatable {
-            let changes_it = matches!(mode, LockMode::Update | LockMode::Delete);
-            let is_deleted = changes_it && self.have_their_keys(found, &[first], source).await? == Some(false);
-            return Ok(concurrent(if is_deleted { "delete" } else { "update" }));
-        }
-        // A bitmap does not have the new versions of these rows. Their keys keep them as they are until the statement comes again.
-        if found.keys.is_some() && self.locks.count() + changed.len() <= KEY_LOCKS_MAX {
-            let wanted = found.wanted(mode)?;
-            let wanted: Vec<WantedLock> =
-                changed.iter().filter_map(|place| wanted[*place]).map(|lock| WantedLock { row: None, ..lock }).collect();
-            self.locks.take(&wanted, if_locked, self.view.lsn).await?;
-        }
-        if let Some(mut state) = self.locks.state()
-            && let Some((_, contended)) = &mut state.large
-        {
-            *contended = Some(found.table.id);
-        }
-        Ok(self.locks.restart(concurrent("update")))
+    /// The error of a transaction with one snapshot that has found the row at this place changed.
+    async fn conflict(&self, found: &FoundRows<'_>, place: usize, mode: LockMode, source: &PageColumns) -> Result<SqlError, SqlError> {
+        let changes_it = matches!(mode, LockMode::Update | LockMode::Delete);
+        let is_deleted = changes_it && self.have_their_keys(found, &[place], source).await? == Some(false);
+        Ok(concurrent(if is_deleted { "delete" } else { "update" }))
     }
 
     fn note_locked(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool) {
@@ -243,6 +254,10 @@ impl Scope {
         if mode == LockMode::ForKeyShare && self.locks.owner().is_some() {
             // Others may replace such a row, so the log cannot certify it by its id.
             return self.locks.need_at_commit();
+        }
+        if mode == LockMode::Delete {
+            // So only this lock keeps the row for those who hold it FOR KEY SHARE.
+            self.locks.need_at_commit();
         }
         let (found_at, mark) = (self.view.lsn, self.locks.mark());
         let locked_at = self.locks.newest(found_at).map_or(found_at, |newest| newest.lsn);

@@ -36,6 +36,8 @@ use crate::transaction::sequences::{OwnSequences, Sequences};
 pub(crate) struct Scope {
     /// Committed state.
     pub(crate) view: Arc<View>,
+    /// The view in which a statement finds the rows that it changes, where that is a newer one.
+    pub(crate) target_view: Option<Arc<View>>,
     /// Definitions, the transaction's own included.
     pub(crate) catalog: Arc<Catalog>,
     /// The transaction's own rows.
@@ -123,6 +125,7 @@ impl ScopeCell {
         let scope = Scope {
             catalog: view.catalog.clone(),
             view,
+            target_view: None,
             own: Arc::default(),
             txn_id: TxnId(0),
             began,
@@ -311,10 +314,11 @@ impl ScopeCell {
             Ok(permit) => permit,
             Err(refusal) => return Ok(Some(QuireTable::refused(def, self.source.clone(), refusal))),
         };
-        let rows = self.source.rows(&scope.view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
+        let view = scope.target_view.as_ref().filter(|_| purpose == Purpose::Find).unwrap_or(&scope.view);
+        let rows = self.source.rows(view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let own = scope.own.get(&id).cloned().unwrap_or_default();
         let reads = scope.reads_of(id);
-        Ok(Some(QuireTable::new(def, rows, scope.view.lsn, own, self.source.clone()).certified(reads)))
+        Ok(Some(QuireTable::new(def, rows, view.lsn, own, self.source.clone()).certified(reads)))
     }
 
     /// A table's rows under the definition that a view or a policy knows.

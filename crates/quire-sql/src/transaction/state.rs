@@ -391,6 +391,7 @@ impl Transaction {
         Scope {
             view: self.view.clone(),
             catalog: self.catalog.clone(),
+            target_view: None,
             own: Arc::new(own),
             txn_id: self.id,
             began: self.began,

@@ -83,6 +83,7 @@ impl StorageService {
     }
 
     async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(Since, Duration, Option<v1::LockAnswers>), Status> {
+        let _heard = request.locks.as_ref().map(|operations| self.locks.hear(operations));
         let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
         // The snapshot comes after the locks, so it has the commits of their earlier holders.
         let locks = request.locks.and_then(|operations| self.locks.operate(operations));

@@ -30,6 +30,8 @@ pub(super) struct Node {
     /// That of its last message with operations.
     sequence: u64,
     silent_looks: u32,
+    /// A clone is held for each of its requests that this node has not come to yet.
+    requests: Arc<()>,
 }
 
 impl Node {
@@ -80,7 +82,8 @@ impl State {
     pub(super) fn close_silent_nodes(&mut self) {
         let mut silent = vec![];
         for (client, node) in &mut self.nodes {
-            node.silent_looks = if self.table.depends_on(*client) { node.silent_looks + 1 } else { 0 };
+            node.silent_looks =
+                if Arc::strong_count(&node.requests) == 1 && self.table.depends_on(*client) { node.silent_looks + 1 } else { 0 };
             silent.extend((node.silent_looks > SILENT_LOOKS_MAX).then_some(*client));
         }
         for client in silent {
@@ -94,7 +97,8 @@ impl State {
 impl LockService {
     pub(super) fn open_connection(&self) -> Replies<v1::LockEvent> {
         let (events, outgoing) = mpsc::unbounded_channel();
-        let (node, outgoing) = (Node { events, sequence: 0, silent_looks: 0 }, UnboundedReceiverStream::new(outgoing));
+        let (node, outgoing) =
+            (Node { events, sequence: 0, silent_looks: 0, requests: Arc::default() }, UnboundedReceiverStream::new(outgoing));
         if self.replica.published().agreed().level() < Level::SEVENTH {
             node.tell(v1::lock_event::Event::Connected(0));
             return Box::pin(outgoing);
@@ -109,6 +113,11 @@ impl LockService {
             let _with_the_stream = &closes;
             event
         }))
+    }
+
+    /// A node is not silent while what this gives is kept: its request may wait behind a large entry of the log.
+    pub(crate) fn hear(&self, message: &v1::LockOperations) -> Option<Arc<()>> {
+        self.state.lock().nodes.get(&ClientId(message.connection)).map(|node| node.requests.clone())
     }
 
     /// Carries out a node's operations. `None` when the node has lost its connection, or loses it by this message.
