@@ -3,7 +3,8 @@
 //! What they meet is found by their keys (`conflicting_rows.rs`), or by a query that joins them, as the table `excluded`, with the target. The keys
 //! are [locked](super::upsert_locks) first, and the new rows meet the table's newest ones, whatever the statement's snapshot.
 //!
-//! Where triggers make the statement write row by row, each new row is compared with the table as it is by then.
+//! Where triggers make the statement write row by row, each new row is compared with the table as it is by then. In a statement with several
+//! parts, the new rows also meet what earlier parts have written: `WITH old AS (DELETE … RETURNING *) INSERT … ON CONFLICT DO NOTHING`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use crate::syntax::user_calls::may_vary;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
+use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
 /// Number of a new row within its statement.
@@ -165,12 +167,15 @@ impl StatementContext {
         let of_statement = self.cell.get();
         self.cell.set(of_statement.clone().at_newest([table.id])?);
         let met = match (upsert.change.mode().is_row_by_row(), update) {
+            (false, _) if self.is_changed_by_earlier_part(&table, transaction) => {
+                Box::pin(self.meet_after_parts(upsert, (update, &locks), (rows, given), transaction)).await?
+            }
             (false, None) => self.conflicting(upsert, rows, transaction).await?,
-            (false, Some(update)) => self.update_met(upsert, (update, &locks), (rows, given), transaction).await?,
+            (false, Some(update)) => self.update_met(upsert, (update, &locks), (rows, given), None, transaction).await?,
             (true, _) if !self.conflicts_now(upsert, rows, transaction).await? => RoaringTreemap::new(),
             (true, None) => RoaringTreemap::from([0]),
             // SET and WHERE see none of the statement's own rows. A row that they do not meet was written by the statement or a trigger.
-            (true, Some(update)) => Some(self.update_met(upsert, (update, &locks), (rows, given), transaction).await?)
+            (true, Some(update)) => Some(self.update_met(upsert, (update, &locks), (rows, given), None, transaction).await?)
                 .filter(|met| !met.is_empty())
                 .ok_or_else(twice)?,
         };
@@ -185,6 +190,37 @@ impl StatementContext {
         self.write_new(&mut upsert.change, &fresh, transaction).await?;
         upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), false);
         Ok(())
+    }
+
+    /// Whether the transaction has other rows in the table than the statement sees.
+    fn is_changed_by_earlier_part(&self, table: &TableDef, transaction: &Transaction) -> bool {
+        let extent = |scope: Scope| {
+            let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
+            (own.used_up, own.batches.iter().map(RecordBatch::num_rows).sum::<usize>(), own.segments.len(), own.deleted.len())
+        };
+        self.end_queue.is_some() && extent(self.cell.get()) != extent(transaction.scope())
+    }
+
+    /// The positions of the new rows that conflict with the table as the earlier parts have left it. DO UPDATE changes the rows that they meet.
+    async fn meet_after_parts(
+        &mut self,
+        upsert: &mut Upsert,
+        (update, locks): (Option<&ConflictUpdate>, &UpsertLocks),
+        (rows, given): (&RecordBatch, &[u64]),
+        transaction: &mut Transaction,
+    ) -> Result<RoaringTreemap, SqlError> {
+        let before_parts = self.cell.get();
+        self.cell.set(Scope { own: transaction.scope().own, ..before_parts.clone() });
+        let conflicting = self.conflicting(upsert, rows, transaction).await;
+        self.cell.set(before_parts);
+        let conflicting = conflicting?;
+        // SET and WHERE see nothing of the other parts. A row that they do not meet was written by this statement.
+        if let Some(update) = update
+            && self.update_met(upsert, (update, locks), (rows, given), Some(&conflicting), transaction).await? != conflicting
+        {
+            return Err(twice());
+        }
+        Ok(conflicting)
     }
 
     /// The positions of the new rows that conflict with a row of the table or with an earlier new row.
@@ -233,12 +269,13 @@ impl StatementContext {
         Ok(false)
     }
 
-    /// Updates the rows that new ones meet. Gives the positions of those new rows.
+    /// Updates the rows that new ones meet, or `only` the new ones at these positions. Gives the positions of those new rows.
     async fn update_met(
         &mut self,
         Upsert { target, change, written, .. }: &mut Upsert,
         (ConflictUpdate { key, columns, values, of_met, of_new }, locks): (&ConflictUpdate, &UpsertLocks),
         (rows, given): (&RecordBatch, &[u64]),
+        only: Option<&RoaringTreemap>,
         transaction: &mut Transaction,
     ) -> Result<RoaringTreemap, SqlError> {
         let table = target.def.clone();
@@ -252,7 +289,14 @@ impl StatementContext {
         let mut met = RoaringTreemap::new();
         let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
         let mut changed_by: Vec<(u64, u64)> = vec![];
-        let found = self.meet(target, rows, key, values.clone()).await?;
+        let mut found = self.meet(target, rows, key, values.clone()).await?;
+        if let Some(only) = only {
+            for batch in &mut found {
+                let stays: BooleanArray = row_ids(batch, 0).into_iter().map(|position| Some(only.contains(position))).collect();
+                *batch = filter_record_batch(batch, &stays).map_err(|e| SqlError::internal(e.to_string()))?;
+            }
+            found.retain(|batch| batch.num_rows() > 0);
+        }
         // The keys go before the rows are waited for: the holder of a row may want its key.
         locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
         for batch in found {
