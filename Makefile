@@ -48,7 +48,7 @@ help: ## list the targets
 setup: ## install what is missing: compiler, clang, Rust, psql (apt and rustup)
 	@scripts/setup.sh
 
-setup-tests: ## the same, and what only tests need: pgbench (it comes with a PostgreSQL server)
+setup-tests: ## the same, and what only tests need: pgbench (it comes with a PostgreSQL server) and sysbench
 	@scripts/setup.sh tests
 
 demo: setup release ## build, start a cluster, load TPC-H (SCALE=1 is about 1 GB), run and check the 22 queries, draw a report; KEEP=1 keeps the data
@@ -67,7 +67,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python javascript deny build warnings packages applications-slice isolation-slice tests ## all checks: what CI runs
+test: setup-tests fmt python javascript deny build warnings packages applications-slice isolation-slice contention-slice tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -104,6 +104,13 @@ tests: checkout rocksdb
 
 chaos: setup build ## kill, stop, cut off, replace nodes and damage their disks, under load, for QUIRE_CHAOS_SECONDS=600
 	@QUIRE_CHAOS_SECONDS=$${QUIRE_CHAOS_SECONDS:-600} cargo test $(BUILD) --test chaos -- --nocapture
+
+contention: setup-tests release ## contended loads over three compute nodes, without retries; ONLY='tpcc queue' chooses parts, SECONDS=60 and ROWS=50000000 their sizes
+	@scripts/contention.sh $(BIN) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROWS),--rows $(ROWS))
+
+# Of what was built last. The part `faults` is left out, because it is timed.
+contention-slice:
+	@$(TIMED) loads scripts/contention.sh $(BIN) --only pgbench sysbench tpcc queue migrations copy large --seconds 2 --rows 200000 --scale 0.02
 
 sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 or 1..500; unless set, new ones for SECONDS=60
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \

@@ -27,6 +27,7 @@ has psql || packages+=(postgresql-client)
 # Tests start a server, and pgbench comes with it. Debian keeps its programs out of PATH; the pgbench that is there comes with psql, and only calls it.
 if [ "${1:-}" = tests ]; then
     has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql-contrib)
+    has sysbench || packages+=(sysbench)
     # The isolation specs are in PostgreSQL's source package, which dpkg-source unpacks. isolationtester comes with the server.
     ! has apt-get || has dpkg-source || packages+=(dpkg-dev)
     has npm || packages+=(npm) # for eslint and tsc

@@ -6,9 +6,8 @@ import sys
 import time
 from collections.abc import Callable
 
-import psycopg
-
 import harness
+import psycopg
 from cluster import Cluster, Unfit, running
 
 from .faults import faults

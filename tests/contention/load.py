@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from typing import Any
 
 import psycopg
-
 from cluster import POLL_SECONDS, Process
 
 CLIENTS = 8
