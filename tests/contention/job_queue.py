@@ -10,7 +10,7 @@ NEXT = "SELECT id FROM jobs WHERE worker IS NULL ORDER BY id LIMIT 1 FOR UPDATE 
 
 def work(load: Load, worker: int) -> list[int]:
     """The jobs that a worker was handed. Half of the workers use a transaction block, the others a single statement."""
-    handed = []
+    handed: list[int] = []
     with load.connect(worker) as connection:
         while True:
             if worker % 2 == 0:

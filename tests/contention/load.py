@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeAlias
 
 import psycopg
 from cluster import POLL_SECONDS, Process
@@ -18,7 +18,7 @@ DEADLOCK = "40P01"
 # A statement or a wait that takes longer hangs. The large statements take minutes.
 PATIENCE_SECONDS = 3600
 
-Connection = psycopg.Connection[tuple[Any, ...]]
+Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 # Runs one transaction, and names what it has done.
 Transaction = Callable[[Connection, random.Random], str]
 
