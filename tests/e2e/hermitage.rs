@@ -1,6 +1,6 @@
 //! Hermitage's anomalies (github.com/ept/hermitage), level by level, between two compute nodes.
 //!
-//! Anomalies happen, and sessions wait and fail, as in PostgreSQL. Only [`PMP_WRITE`] differs.
+//! Anomalies happen, and sessions wait and fail, as in PostgreSQL.
 
 use anyhow::{Context, Result};
 use quire_tests::Quire;
@@ -139,8 +139,7 @@ const PMP_SNAPSHOT: Case = "
 1 COMMIT
 ";
 
-/// PMP of a write. At READ COMMITTED the DELETE is restarted after its wait, and deletes the row that matches now. PostgreSQL looks again
-/// only at the row that it has waited for, deletes nothing, and so allows the anomaly.
+/// PMP of a write. At READ COMMITTED the DELETE looks again only at the row that it has waited for, and deletes nothing.
 const PMP_WRITE: [Case; 3] = [
     "
 1 UPDATE test SET value = value + 10
@@ -149,7 +148,7 @@ const PMP_WRITE: [Case; 3] = [
 1 COMMIT
 2 <ends>
 2 COMMIT
-1 SELECT * FROM test => 2|30
+1 SELECT * FROM test => 1|20 2|30
 ",
     PMP_WRITE_SNAPSHOT,
     PMP_WRITE_SNAPSHOT,
