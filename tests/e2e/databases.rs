@@ -114,6 +114,7 @@ async fn a_database_keeps_the_locale_c() -> Result<()> {
         first.batch_execute(sql).await?;
     }
     ensure!(one(&first, "SELECT count(*)::text FROM pg_db_role_setting").await? == "0");
+    quire.stop().await?;
     quire.restart().await?;
     for (database, locale) in
         [("plain", "C C C C"), ("copied", "C C C C"), ("mixed", "C C.UTF-8 C C.UTF-8"), ("quire", "C.UTF-8 C.UTF-8 C.UTF-8 C.UTF-8")]

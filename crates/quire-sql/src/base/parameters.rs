@@ -3,7 +3,6 @@
 use quire_functions::functions::SERVER_VERSION;
 
 use crate::SqlError;
-pub(crate) use crate::base::parameter::truth;
 use crate::base::parameter::{Context, INT_MAX, Kind, Parameter, Support, Unit};
 use crate::base::postgres_parameters;
 

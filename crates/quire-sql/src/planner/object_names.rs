@@ -69,13 +69,18 @@ fn type_of(expr: &Expr, schema: &DFSchema) -> Option<SqlType> {
 /// The type of a choice among values. The type is `oid` only if no value can be outside the range of oids.
 fn common_type(values: &[&Expr], schema: &DFSchema) -> Option<SqlType> {
     let types = || values.iter().filter_map(|value| type_of(value, schema));
-    let fits = |value: &&Expr| match value {
+    types().find(|ty| *ty != SqlType::Oid).or_else(|| types().next().filter(|_| values.iter().all(|value| is_valid_oid(value, schema))))
+}
+
+fn is_valid_oid(value: &Expr, schema: &DFSchema) -> bool {
+    match value {
         Expr::Literal(ScalarValue::Int64(Some(number)), _) => u32::try_from(*number).is_ok(),
         Expr::Literal(ScalarValue::Int32(Some(number)), _) => *number >= 0,
         Expr::Literal(constant, _) => constant.is_null(),
+        // An integer constant has a cast to `integer` around it.
+        Expr::Cast(cast) if matches!(cast.expr.as_ref(), Expr::Literal(..)) => is_valid_oid(&cast.expr, schema),
         other => type_of(other, schema).is_some(),
-    };
-    types().find(|ty| *ty != SqlType::Oid).or_else(|| types().next().filter(|_| values.iter().all(fits)))
+    }
 }
 
 /// What a cast is to.

@@ -71,7 +71,10 @@ fn converted(query: &RecursiveQuery, column: usize, item: Expr, schema: &DFSchem
     let (value, is_marked) = match item {
         Expr::ScalarFunction(ScalarFunction { func, mut args }) if func.name() == NEXT_TERM => (args.swap_remove(0), true),
         item if is_cast && with_all_digits(wanted).is_some() => (item, false),
-        _ => return Ok(None),
+        item => {
+            let ty = other_object_id(query.static_term.schema().field(column), &item.to_field(schema)?.1);
+            return Ok(ty.map(|ty| cast_udf().call(vec![item, lit(ty.name())])));
+        }
     };
     let given = value.to_field(schema)?.1;
     // A literal in quotes is of any type.

@@ -94,7 +94,7 @@ pub(crate) fn with_values(mut statement: Statement, types: &[WireType], given: &
 }
 
 /// `pg_typeof($1)`: a text in a parameter's place is one, where a literal has no type yet. In parentheses it is no literal.
-fn keep_types(statement: &mut Statement) {
+pub(crate) fn keep_types(statement: &mut Statement) {
     let _: ControlFlow<()> = visit_expressions_mut(statement, |expr| {
         if let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr
             && name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold(name) == "pg_typeof")

@@ -10,11 +10,14 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion_pg_catalog::sql::rules::{RewriteArrayAnyAllOperation, RewritePgCatalogOperator, SqlStatementRewriteRule};
+use quire_types::SqlType;
 use quire_walk::{Visit, VisitMut, visit_expressions};
 
 use crate::postgres::relations;
 use crate::syntax::ast::{call, number};
+use crate::syntax::casts::cast_to;
 use crate::syntax::dialect::PgDialect;
+use crate::syntax::expressions::case;
 use crate::syntax::identifiers::{fold, split};
 
 /// Rewrites a query of the system catalogs; other statements stay as they are.
@@ -42,6 +45,8 @@ pub(crate) fn mentions_system_catalog(sql: &str) -> bool {
 
 const TABLE_OID: &str = "tableoid";
 const WRITTEN_BY: &str = "xmin";
+/// Functions that give the age of a transaction id.
+const AGES: [&str; 2] = ["age", "mxid_age"];
 /// The function that gives `xmin` of the catalogs' rows.
 pub(crate) const CATALOG_VERSION: &str = "quire_catalog_xmin";
 
@@ -80,6 +85,25 @@ struct Catalogs {
     selects: Vec<Option<i64>>,
 }
 
+impl Catalogs {
+    /// Whether an expression is a column of type `xid` in one of the statement's system relations.
+    fn is_transaction_id(&self, expr: &Expr) -> bool {
+        let (qualifier, name) = match expr {
+            Expr::Identifier(column) => (None, fold(column)),
+            Expr::CompoundIdentifier(parts) if let [.., relation, column] = parts.as_slice() => (Some(fold(relation)), fold(column)),
+            _ => return false,
+        };
+        let named = self.relations.iter().filter(|(alias, _)| qualifier.as_ref().is_none_or(|qualifier| qualifier == *alias));
+        let found = named.filter_map(|(_, oid)| relations::all().iter().find(|relation| relation.oid == *oid));
+        found.flat_map(|relation| &relation.columns).any(|column| column.ty == "xid" && column.name == name)
+    }
+}
+
+/// `age(relfrozenxid)`, by which monitors ask how near transaction ids are to wrapping around. They never wrap here, so every age is 0.
+fn age_of_transaction(id: Expr) -> Expr {
+    case([(Expr::IsNotNull(Box::new(id)), cast_to(number(0), SqlType::Int4))], None)
+}
+
 impl VisitorMut for Catalogs {
     type Break = ();
 
@@ -103,9 +127,11 @@ impl VisitorMut for Catalogs {
             let column = match expr {
                 Expr::Identifier(column) => Some(column),
                 Expr::CompoundIdentifier(parts) => parts.last(),
+                Expr::Function(function) => function.name.0.last().and_then(|part| part.as_ident()),
                 _ => None,
             };
-            if let Some(name) = column.map(fold).filter(|name| [TABLE_OID, WRITTEN_BY].contains(&name.as_str())) {
+            if let Some(name) = column.map(fold).filter(|name| [TABLE_OID, WRITTEN_BY].iter().chain(&AGES).any(|replaced| name == replaced))
+            {
                 *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::new(name) };
             }
         }
@@ -155,6 +181,10 @@ impl VisitorMut for Catalogs {
                 let Some(name) = function.name.0.last().and_then(|p| p.as_ident()).map(fold) else { return ControlFlow::Continue(()) };
                 let Some(mut args) = arguments(&function.args) else { return ControlFlow::Continue(()) };
                 if args.is_empty() {
+                    return ControlFlow::Continue(());
+                }
+                if AGES.contains(&name.as_str()) && matches!(args.as_slice(), [column] if self.is_transaction_id(column)) {
+                    *expr = age_of_transaction(args.remove(0));
                     return ControlFlow::Continue(());
                 }
                 let items = match name.as_str() {

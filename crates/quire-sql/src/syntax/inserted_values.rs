@@ -131,8 +131,10 @@ pub(crate) fn of_one_type(rows: &mut Values, position: usize, ty: SqlType) {
         ty => ty,
     };
     let one = match ty.element() {
-        Some(item) if item.is_noted_text() || unbounded(item) != item || item == SqlType::NUMERIC => unbounded(item).array(),
-        None if ty.is_noted_text() || ty == SqlType::Bytea => unbounded(ty),
+        Some(item) if item.is_noted_text() || unbounded(item) != item || matches!(item, SqlType::NUMERIC | SqlType::Oid) => {
+            unbounded(item).array()
+        }
+        None if ty.is_noted_text() || matches!(ty, SqlType::Bytea | SqlType::Oid) => unbounded(ty),
         _ => return,
     };
     let is_written = |expr: &Expr| matches!(expr, Expr::Value(_));

@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use crate::SqlError;
-use crate::base::parameters::truth;
+use crate::base::parameter::truth;
 use crate::syntax::identifiers::fold;
 use crate::syntax::reader::Reader;
 use crate::syntax::storage_clauses::{option_value, tablespace};

@@ -17,7 +17,7 @@ use crate::names::plpgsql_variables::FIELDS;
 use crate::names::row_expansion::is_spread;
 use crate::session::procedural::values::to_array;
 use crate::syntax::ast::call;
-use crate::syntax::bound_parameters::{literal, parameter_number, replace};
+use crate::syntax::bound_parameters::{keep_types, literal, parameter_number, replace};
 use crate::syntax::casts::{cast_to, integer};
 use crate::syntax::column_names::name_columns;
 
@@ -29,6 +29,7 @@ pub(crate) fn with_values(mut statement: Statement, values: &[Value]) -> Result<
         return Ok(statement);
     }
     name_columns(&mut statement);
+    keep_types(&mut statement);
     let literals = values.iter().map(expression).collect::<Result<Vec<_>, _>>()?;
     replace(&mut statement, |number| match literals.get(number.wrapping_sub(1)) {
         Some(literal) => literal.clone(),
