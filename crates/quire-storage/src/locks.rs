@@ -429,9 +429,18 @@ impl LockTable {
 
 /// Rows that are locked by bitmaps of their ids.
 impl LockTable {
-    /// Another owner's set of the table that excludes the mode, and of whose rows `has` says that they are in the way.
-    pub(crate) fn set_in_the_way(&self, owner: OwnerId, table: TableId, mode: LockMode, has: impl Fn(&RowSet) -> bool) -> Option<LockName> {
-        let sets = self.sets.range((table, 0)..=(table, u64::MAX)).filter(|(_, (held, rows))| mode.waits_for(*held) && has(rows));
+    /// Another owner's set of the table that excludes the mode, and of whose rows `has` says that they are in the way. A set is not in the
+    /// way of a key if the set's owner has been told that `owner` holds the key, and so waits for it.
+    pub(crate) fn set_in_the_way(
+        &self,
+        owner: OwnerId,
+        (name, mode): (LockName, LockMode),
+        has: impl Fn(&RowSet) -> bool,
+    ) -> Option<LockName> {
+        let table = name.table()?;
+        let is_told = |set: LockMode| self.locks.get(&name).is_some_and(|key| key.modes_of(owner).any(|held| set.waits_for(held)));
+        let sets = self.sets.range((table, 0)..=(table, u64::MAX));
+        let sets = sets.filter(|(_, (set, rows))| mode.waits_for(*set) && has(rows) && !is_told(*set));
         sets.map(|((_, number), _)| LockName::RowSet(table, *number)).find(|name| !self.holds(owner, *name))
     }
 

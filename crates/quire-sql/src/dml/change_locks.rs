@@ -12,10 +12,11 @@ use crate::dml::table_change::ChangedRows;
 use crate::dml::table_writer::WriteTarget;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::row_locks::{FoundRows, concurrent, key_names, row_key};
+use crate::transaction::key_locks::key_names;
+use crate::transaction::row_locks::{FoundRows, concurrent, row_key};
 use crate::transaction::state::Transaction;
 
-/// A transaction that holds more locks does not lock the keys that go. An insert of such a key then fails at once instead of waiting.
+/// A transaction that holds more locks does not lock the keys that go. An insert of such a key then waits only if a bitmap has the row.
 const LEAVING_LOCKS_MAX: usize = 8192;
 
 impl WriteTarget {
@@ -82,7 +83,7 @@ impl StatementContext {
             wanted.extend(names.into_iter().map(|name| WantedLock::new(name, LockMode::Delete)));
         }
         if !wanted.is_empty() {
-            self.cell.get().lock_keys(table.id, wanted, LEAVING_LOCKS_MAX).await?;
+            self.cell.get().lock_keys(table.id, &wanted, LEAVING_LOCKS_MAX).await?;
             target.scope.locks.need_at_commit();
         }
         Ok(())

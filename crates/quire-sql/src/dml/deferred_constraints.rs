@@ -22,6 +22,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::split;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::{Key, Waiting};
+use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -118,7 +119,8 @@ impl StatementContext {
         let Some(first) = keys.first() else { return Ok(()) };
         let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
         let source = self.engine.source.as_ref();
-        transaction.scope().lock_values(table.id, &key, &keys, LockMode::Insert).await?;
+        let wanted = KeyValues { key: &key, values: keys.clone(), modes: &[LockMode::Insert] };
+        transaction.scope().lock_values(table, &[wanted], KEY_LOCKS_MAX, source).await?;
         let rows = transaction.key_rows(table, source).await?;
         let counts = key.counted(&keys, &rows, source, 2).await?;
         if let Some(row) = counts.iter().position(|count| *count > 1) {

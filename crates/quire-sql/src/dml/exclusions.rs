@@ -34,7 +34,7 @@ use crate::syntax::queries;
 use crate::table::key_form::KeyForm;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
-use crate::transaction::row_locks::KEY_LOCKS_MAX;
+use crate::transaction::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
 
 /// What new rows are told apart by.
@@ -118,8 +118,8 @@ impl StatementContext {
         rows: &RecordBatch,
     ) -> Result<Vec<KeyAssert>, SqlError> {
         let keys = self.excluding_keys(table, (constraint as u32, &table.constraints[constraint]), rows)?;
-        let wanted = keys.iter().map(|key| WantedLock::new(LockName::of_key(table.id, *key), LockMode::Insert)).collect();
-        self.cell.get().lock_keys(table.id, wanted, KEY_LOCKS_MAX).await?;
+        let wanted: Vec<_> = keys.iter().map(|key| WantedLock::new(LockName::of_key(table.id, *key), LockMode::Insert)).collect();
+        self.cell.get().lock_keys(table.id, &wanted, KEY_LOCKS_MAX).await?;
         Ok(keys)
     }
 

@@ -32,6 +32,7 @@ use crate::syntax::expressions::{all, column_of, equal, quoted};
 use crate::syntax::queries;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::row_events::Operation;
 use crate::transaction::row_locks::concurrent;
 use crate::transaction::scope::Scope;
@@ -145,7 +146,7 @@ impl StatementContext {
         let seen = if scope.is_repeatable { scope.view.clone() } else { scope.newest_view([table.id])? };
         let was_there = key.present(wanted, &transaction.key_rows_in(&seen, table, source).await?, source).await?;
         let found = filter_record_batch(wanted, &BooleanArray::from(was_there.clone())).map_err(arrow_error)?;
-        scope.lock_values(table.id, key, &found, LockMode::ForKeyShare).await?;
+        scope.lock_values(table, &[KeyValues { key, values: found, modes: &[LockMode::ForKeyShare] }], KEY_LOCKS_MAX, source).await?;
         let newest = scope.newest_view([table.id])?;
         let rows = |view: &View| view.tables.get(&table.id).map(Arc::as_ptr);
         if rows(&seen) == rows(&newest) {

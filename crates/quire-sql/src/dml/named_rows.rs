@@ -18,7 +18,8 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::fold;
 use crate::table::unique_key::UniqueKey;
-use crate::transaction::row_locks::{key_names, row_key};
+use crate::transaction::key_locks::key_names;
+use crate::transaction::row_locks::row_key;
 
 /// Rows of a table, and the mode in which a statement needs them.
 pub(crate) struct NamedRows {

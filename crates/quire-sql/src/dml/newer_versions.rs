@@ -23,7 +23,8 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::number;
 use crate::syntax::expressions::{both, column_of};
 use crate::table::unique_key::arrow_error;
-use crate::transaction::row_locks::{concurrent, key_names};
+use crate::transaction::key_locks::key_names;
+use crate::transaction::row_locks::concurrent;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 

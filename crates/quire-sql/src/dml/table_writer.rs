@@ -8,7 +8,7 @@ use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
-use quire_client::{StorageClient, WantedLock};
+use quire_client::StorageClient;
 use quire_kit::task;
 use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
@@ -24,8 +24,8 @@ use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::read_set::ReadsOf;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::PendingWrite;
-use crate::transaction::row_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::scope::Scope;
 use crate::values::Home;
 use crate::{SqlError, values};
@@ -287,10 +287,10 @@ impl TableWriter {
         let mut wanted = vec![];
         for key in keys() {
             for rows in &self.waiting {
-                wanted.extend(key_names(table, key, &key.columns(rows)?)?.into_iter().map(|name| WantedLock::new(name, LockMode::Insert)));
+                wanted.push(KeyValues { key, values: key.columns(rows)?, modes: &[LockMode::Insert] });
             }
         }
-        scope.lock_keys(table, wanted, KEY_LOCKS_MAX).await.map(drop)
+        scope.lock_values(&self.target.table, &wanted, KEY_LOCKS_MAX, &self.target.source).await.map(drop)
     }
 
     /// Sends the first waiting rows on their way to the object store, after the segment before them has arrived.

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use arrow::array::Array;
 use arrow::record_batch::RecordBatch;
-use quire_client::WantedLock;
 use quire_types::{LockMode, LockName, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;
+use crate::transaction::key_locks::{KeyValues, key_names};
 use crate::transaction::locks::Locks;
-use crate::transaction::row_locks::{key_names, row_key};
+use crate::transaction::row_locks::row_key;
 use crate::transaction::state::Transaction;
 
 /// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
@@ -52,13 +52,11 @@ impl StatementContext {
             {
                 continue;
             }
-            for (row, name) in of_key {
-                wanted.extend(locks_rows.then_some(WantedLock::new(name, LockMode::Update)));
-                wanted.push(WantedLock::new(name, LockMode::Insert));
-                names.push((row as u64, name));
-            }
+            names.extend(of_key.into_iter().map(|(row, name)| (row as u64, name)));
+            let modes: &[LockMode] = if locks_rows { &[LockMode::Update, LockMode::Insert] } else { &[LockMode::Insert] };
+            wanted.push(KeyValues { key, values: key.columns(rows)?, modes });
         }
-        let new = scope.lock_keys(table.id, wanted, LOCKS_MAX).await?;
+        let new = scope.lock_values(table, &wanted, LOCKS_MAX, &self.engine.source).await?;
         let (to_insert, to_update): (Vec<_>, Vec<_>) = new.into_iter().partition(|lock| lock.mode == LockMode::Insert);
         scope.locks.note_ahead(to_update.into_iter().map(|lock| (lock.name, lock.mode)));
         Ok(UpsertLocks { names, new: to_insert.into_iter().map(|lock| lock.name).collect() })

@@ -55,7 +55,7 @@ impl UniqueKey {
             let Some(candidates) = self.within_bounds(table, keys, segment, row_group)? else { continue };
             if self.searches(&candidates) {
                 for row in 0..candidates.num_rows() {
-                    if self.held(table, &candidates.slice(row, 1), segment, (row_group, base), deleted, source, 1).await? > 0 {
+                    if !self.held(table, &candidates.slice(row, 1), segment, (row_group, base), deleted, source).await?.is_empty() {
                         return Ok(Some(candidates.slice(row, 1)));
                     }
                 }
@@ -142,9 +142,7 @@ impl UniqueKey {
         Ok(self.equal_rows(&keys, wanted)?.into_iter().map(|i| candidates[i]).collect())
     }
 
-    /// How many rows of a row group (its number, and the position of its first row in the segment) have the key and are not deleted; not
-    /// counted further than `enough`.
-    #[allow(clippy::too_many_arguments)]
+    /// The rows of a row group (its number, and the position of its first row in the segment) that have the key and are not deleted.
     async fn held(
         &self,
         table: &TableDef,
@@ -153,15 +151,42 @@ impl UniqueKey {
         (row_group, base): (usize, u64),
         deleted: &RowSet,
         source: &PageColumns,
-        enough: usize,
-    ) -> Result<usize, SqlError> {
+    ) -> Result<Vec<RowId>, SqlError> {
         let group = RowGroup { source, segment, number: row_group, counters: None };
         let positions = matching(table, self, wanted, group, &[]).await?;
         if positions.is_empty() {
-            return Ok(0);
+            return Ok(vec![]);
         }
         let ids = group.row_ids(base, &positions).await.map_err(scan_error)?;
-        Ok(ids.into_iter().filter(|id| !deleted.contains(RowId(*id))).take(enough).count())
+        Ok(ids.into_iter().map(RowId).filter(|id| !deleted.contains(*id)).collect())
+    }
+
+    /// A committed row that has one value of the key.
+    pub(crate) async fn row_with(
+        &self,
+        table: &Arc<TableDef>,
+        value: &RecordBatch,
+        (committed, lsn): (&TableView, Lsn),
+        source: &PageColumns,
+    ) -> Result<Option<RowId>, SqlError> {
+        let hash = self.hashes(value)?.first().copied().unwrap_or_default();
+        for run in source.delta_runs(table, committed, lsn).await.map_err(scan_error)? {
+            if let Some(position) = run.find(self, value, hash, 1, |row| !committed.deleted.contains(row))?.pop() {
+                return Ok(Some(RowId(run.first.0 + position as u64)));
+            }
+        }
+        for segment in committed.segments.iter() {
+            let mut base = 0;
+            for (row_group, meta) in segment.row_groups.iter().enumerate() {
+                if self.within_bounds(table, value, segment, row_group)?.is_some()
+                    && let Some(row) = self.held(table, value, segment, (row_group, base), &committed.deleted, source).await?.pop()
+                {
+                    return Ok(Some(row));
+                }
+                base += u64::from(meta.rows);
+            }
+        }
+        Ok(None)
     }
 
     /// Which of the keys (no two alike) are among the rows.
@@ -246,8 +271,8 @@ impl UniqueKey {
                         if self.within_bounds(table, &key, segment, row_group)?.is_none() {
                             continue;
                         }
-                        let held = self.held(table, &key, segment, (row_group, base), &deleted, source, enough).await?;
-                        for _ in 0..held {
+                        let held = self.held(table, &key, segment, (row_group, base), &deleted, source).await?;
+                        for _ in held.iter().take(enough) {
                             if mark(key.columns(), None)? == 0 {
                                 return Ok(found);
                             }

@@ -12,6 +12,7 @@ pub(crate) mod earlier_rights;
 pub(crate) mod ephemeral_relations;
 pub(crate) mod identity;
 pub(crate) mod joint;
+pub(crate) mod key_locks;
 mod locked_rows;
 pub(crate) mod locks;
 pub(crate) mod named_statements;

@@ -1,8 +1,8 @@
-//! Locks on rows that a statement has found, and on values of unique keys.
+//! Locks on rows that a statement has found.
 //!
 //! A row is locked by its primary key, which outlives updates, so that a hot row has one queue; without such a key, by its id. Many rows
 //! are locked by a bitmap of their ids. Once the lock is granted, the row may turn out to have been changed since it was found. Then a
-//! statement at READ COMMITTED is restarted, and one at a higher level fails, as in PostgreSQL.
+//! statement at READ COMMITTED looks at the new version or is restarted, and one at a higher level fails, as in PostgreSQL.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_scan::{OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{ConstraintKind, KeyAssert, LockMode, LockName, RowId, RowSet, TableDef, TableId};
+use quire_types::{ConstraintKind, LockMode, LockName, RowId, RowSet, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::scan_error;
@@ -20,6 +20,7 @@ use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::stored_keys::KeyRows;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::key_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::locked_rows::Locked;
 use crate::transaction::locks::Locks;
 use crate::transaction::scope::Scope;
@@ -28,8 +29,6 @@ use crate::transaction::scope::Scope;
 const FEW_ROWS_MAX: usize = 16;
 /// A transaction that would hold more locks by name locks further rows by bitmaps, unless they are few.
 const NAMES_MAX: usize = 4096;
-/// Beyond so many locks it uses bitmaps for all rows, and locks no more keys: those are checked again if the commit meets a conflict.
-pub(crate) const KEY_LOCKS_MAX: usize = 65_536;
 /// With SKIP LOCKED a request names so many rows more than it needs.
 const SPARE_ROWS: usize = 256;
 
@@ -41,11 +40,6 @@ pub(crate) fn row_key(table: &TableDef) -> Option<u32> {
     let unique =
         || table.certain_keys().find(|(ordinal, _, columns)| matches!(kind(*ordinal), ConstraintKind::Unique(_)) && is_complete(columns));
     primary.or_else(unique).map(|(ordinal, ..)| ordinal)
-}
-
-/// The names of the locks on values of a key.
-pub(crate) fn key_names(table: TableId, key: &UniqueKey, values: &RecordBatch) -> Result<Vec<LockName>, SqlError> {
-    Ok(key.hashes(values)?.into_iter().map(|hash| LockName::of_key(table, KeyAssert { constraint: key.ordinal, hash })).collect())
 }
 
 /// Rows of one table, as a statement has found them in its scope. A row may come several times.
@@ -74,7 +68,7 @@ impl FoundRows<'_> {
 
 impl Scope {
     /// Whether other transactions can lock or write rows of the table.
-    fn shares_rows(&self, table: TableId) -> bool {
+    pub(super) fn shares_rows(&self, table: TableId) -> bool {
         self.is_shared(table) && !self.locks.holds(LockName::Table(table), LockMode::Exclusive)
     }
 
@@ -265,37 +259,6 @@ impl Scope {
             state.rows.add(Locked { table, rows, mode, is_set, mark, found_at, locked_at });
         }
     }
-
-    /// Locks values of a table's unique keys, unless the transaction would hold more than so many locks then. Gives the locks that it did
-    /// not hold before.
-    pub(crate) async fn lock_keys(
-        &self,
-        table: TableId,
-        mut wanted: Vec<WantedLock>,
-        locks_max: usize,
-    ) -> Result<Vec<WantedLock>, SqlError> {
-        if !self.locks_keys(table, wanted.len(), locks_max) {
-            return Ok(vec![]);
-        }
-        wanted.retain(|lock| !self.locks.holds(lock.name, lock.mode));
-        self.locks.take(&wanted, IfLocked::Wait, self.view.lsn).await?;
-        Ok(wanted)
-    }
-
-    /// Whether [`Scope::lock_keys`] would lock so many keys.
-    pub(crate) fn locks_keys(&self, table: TableId, keys: usize, locks_max: usize) -> bool {
-        let takes_locks = self.locks.state().is_some_and(|state| !state.leaves_keys);
-        keys > 0 && takes_locks && self.shares_rows(table) && self.locks.count() + keys <= locks_max
-    }
-
-    /// Locks values of one key, none of which has a NULL, in a mode.
-    pub(crate) async fn lock_values(&self, table: TableId, key: &UniqueKey, values: &RecordBatch, mode: LockMode) -> Result<(), SqlError> {
-        if self.locks_keys(table, values.num_rows(), KEY_LOCKS_MAX) {
-            let wanted = key_names(table, key, values)?.into_iter().map(|name| WantedLock::new(name, mode)).collect();
-            self.lock_keys(table, wanted, KEY_LOCKS_MAX).await?;
-        }
-        Ok(())
-    }
 }
 
 impl FoundRows<'_> {
@@ -315,7 +278,7 @@ pub(crate) fn concurrent(change: &str) -> SqlError {
 }
 
 impl Locks {
-    fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.owner().map_or(0, |owner| owner.count())
     }
 

@@ -184,10 +184,13 @@ fn a_set_of_rows_is_told_of_contended_keys_and_is_waited_for() {
     assert_eq!([locks.take(1, row(5), Update), locks.take(1, row(6), ForKeyShare)], [Granted, Granted]);
     assert_eq!(locks.0.add_set(asked(2), table, Update, &(0..10).map(RowId).collect()), [5]);
     assert_eq!(locks.0.add_set(asked(2), table, Update, &(10..20).map(RowId).collect()), [5]);
-    let in_the_way = |locks: &Locks, number, mode, id| locks.0.set_in_the_way(owner(number), table, mode, |rows| rows.contains(RowId(id)));
+    let in_the_way =
+        |locks: &Locks, number, mode, id| locks.0.set_in_the_way(owner(number), (row(id), mode), |rows| rows.contains(RowId(id)));
     assert_eq!([in_the_way(&locks, 2, Update, 3), in_the_way(&locks, 3, ForKeyShare, 3), in_the_way(&locks, 3, Update, 20)], [None; 3]);
     let set = in_the_way(&locks, 3, Update, 15).expect("the set has the row");
     assert_eq!(in_the_way(&locks, 3, Update, 3), Some(set));
+    // The set's owner waits for the first of these keys, but not for the second.
+    assert_eq!([in_the_way(&locks, 1, Delete, 5), in_the_way(&locks, 1, Update, 6)], [None, Some(set)]);
     assert_eq!(locks.0.ask(asked(3), set, Exclusive, Policy::Outwait), Waits);
     assert_eq!(locks.end(2), "granted 3");
     assert!(locks.0.sets.is_empty());

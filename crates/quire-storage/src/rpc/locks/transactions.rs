@@ -243,14 +243,14 @@ fn lock_keys(table: &mut LockTable, owner: OwnerId, commit: &Commit) -> bool {
             write.keys.iter().map(|key| (key, LockMode::Insert)).chain(write.key_reads.iter().map(|key| (key, LockMode::ForKeyShare)));
         keys.into_iter().all(|(key, mode)| {
             let name = LockName::of_key(write.table, *key);
-            set_in_the_way(table, owner, (name, mode), None, WirePolicy::NoWait).is_none()
+            // The compute node has seen no row with a claimed key. A referenced key may be that of any row.
+            table.set_in_the_way(owner, (name, mode), |_| mode == LockMode::ForKeyShare).is_none()
                 && table.ask(asked, name, mode, Policy::NoWait) == Answer::Granted
         })
     })
 }
 
-/// Another owner's bitmap that has the row of a key, or may have it where the row's id is not known. An owner that holds the key already goes
-/// on: the bitmap's owner was told of that key, and waits for it.
+/// Another owner's bitmap that has the row of a key, or may have it where the row's id is not known.
 fn set_in_the_way(
     table: &LockTable,
     owner: OwnerId,
@@ -258,10 +258,8 @@ fn set_in_the_way(
     row: Option<u64>,
     policy: WirePolicy,
 ) -> Option<LockName> {
-    let LockName::Key(of, _) = name else { return None };
-    let is_of_any_row = policy == WirePolicy::Ahead || mode == LockMode::ForKeyShare;
-    let set = table.set_in_the_way(owner, of, mode, |rows| row.map_or(is_of_any_row, |row| rows.contains(RowId(row))));
-    set.filter(|_| !table.holds(owner, name))
+    let LockName::Key(..) = name else { return None };
+    table.set_in_the_way(owner, (name, mode), |rows| row.map_or(policy == WirePolicy::Ahead, |row| rows.contains(RowId(row))))
 }
 
 fn take_named(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
@@ -307,7 +305,7 @@ fn take_set(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result
     let (LockName::RowSet(of, _), mode) = lock.try_into()? else { return Err(Malformed("take_locks.locks")) };
     let rows = decode_rows(&take.rows, "take_locks.rows")?;
     let mut answer = v1::LockAnswer { request: asked.request, ..Default::default() };
-    match table.set_in_the_way(asked.owner, of, mode, |held| held.first_common(&rows).is_some()) {
+    match table.set_in_the_way(asked.owner, (LockName::RowSet(of, 0), mode), |held| held.first_common(&rows).is_some()) {
         Some(set) => {
             answer.set_status(outwait(table, asked, set, if take.policy() == WirePolicy::NoWait { Policy::NoWait } else { Policy::Wait }))
         }
