@@ -5,7 +5,7 @@ import pathlib
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -51,8 +51,13 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
 
 def each_client(client: Callable[[int], T]) -> list[T]:
     """Runs the function for all clients at once, and returns the results in the order of the clients' numbers."""
-    with ThreadPoolExecutor(len(CLIENTS)) as threads:
-        return list(threads.map(client, CLIENTS))
+    threads = ThreadPoolExecutor(len(CLIENTS))
+    runs = [threads.submit(client, number) for number in CLIENTS]
+    threads.shutdown(wait=False)
+    # The first failure ends the scenario: the other clients may be waiting for the failed one.
+    for run in as_completed(runs):
+        run.result()
+    return [run.result() for run in runs]
 
 
 @dataclass

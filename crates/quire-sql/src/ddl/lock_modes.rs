@@ -20,6 +20,7 @@ use crate::syntax::alter_table::{FurtherAction, PlaceChange};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::pg_statement::{IndexAction, PgStatement};
 use crate::syntax::tokens_ddl::ONLY;
+use crate::syntax::tokens_like;
 use crate::syntax::trigger_parser::TriggerStatement;
 
 /// The locks of a definition.
@@ -202,6 +203,10 @@ impl Collector<'_> {
     }
 
     fn add_column(&mut self, column: &ColumnDef) {
+        // LIKE is spelled as a column with a foreign key, but only reads its source's definition.
+        if let Some((source, _)) = tokens_like::source_of(column) {
+            return self.named(source, Rights::SELECT, AccessShare, Below::Nothing);
+        }
         for option in &column.options {
             if let ColumnOption::ForeignKey(key) = &option.option {
                 self.reference(&key.foreign_table);
