@@ -200,10 +200,13 @@ async fn a_statement_that_is_restarted_locks_and_unlocks_once() -> Result<()> {
     one.batch_execute("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10)").await?;
     two.batch_execute("SELECT pg_advisory_lock(1)").await?;
     one.batch_execute("BEGIN; UPDATE t SET v = 20").await?;
-    let update = "UPDATE t SET v = v + 1 WHERE pg_try_advisory_lock(2) AND pg_try_advisory_lock(v) AND pg_advisory_unlock(1) RETURNING v";
-    let update = blocked(&two, update, &one).await?;
+    let merge =
+        "MERGE INTO t USING (SELECT id FROM t WHERE pg_try_advisory_lock(2) AND pg_try_advisory_lock(v) AND pg_advisory_unlock(1)) s
+                 ON t.id = s.id WHEN MATCHED THEN UPDATE SET v = t.v + 1";
+    let merge = blocked(&two, merge, &one).await?;
     one.batch_execute("COMMIT").await?;
-    ensure!(update.rows().await? == ["21"]);
+    merge.rows().await?;
+    ensure!(lines(&one, "SELECT v FROM t").await? == ["21"]);
     let held = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' ORDER BY objid";
     ensure!(lines(&one, held).await? == ["2", "20"], "{:?}", lines(&one, held).await?);
     ensure!(truth(&two, "pg_advisory_unlock(2)").await? && !truth(&two, "pg_advisory_unlock(2)").await?);

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPla
 use quire_walk::{PlanWalk, Walk};
 
 use crate::contains::{contains_node, has_expression};
-use crate::volatile_expressions::{USER_FUNCTION, varies};
+use crate::volatile_expressions::{USER_FUNCTION, is_advisory, varies};
 
 /// Functions that refuse values which people test for first: by their last argument, and by any.
 const BY_LAST: &str = "quire_divide quire_exact_divide quire_exact_modulo quire_interval_divide quire_money_divide mod div substr substring \
@@ -53,14 +53,15 @@ pub fn checked_operands(expr: &Expr) -> &[Expr] {
     }
 }
 
-/// Whether an expression has a division, a cast or a function that refuses some values.
+/// Whether an expression has a division, a cast or a function that refuses some values. A function of advisory locks counts: it may
+/// wait, and must lock nothing that the statement has held back.
 pub fn may_fail(expr: &Expr) -> bool {
     let fails_with_constants = |call: &ScalarFunction| {
         call.name().starts_with(USER_FUNCTION) || call.name().starts_with("substr") && call.args.last().is_some_and(is_negative)
     };
     let fails = |expr: &Expr| {
         checked_operands(expr).iter().any(|operand| !matches!(operand, Expr::Literal(..)))
-            || matches!(expr, Expr::ScalarFunction(call) if fails_with_constants(call))
+            || matches!(expr, Expr::ScalarFunction(call) if fails_with_constants(call) || is_advisory(call.name()))
     };
     expr.exists(|expr| Ok(fails(expr))).unwrap_or(true)
 }

@@ -344,6 +344,7 @@ impl Session {
         if let (Block::Failed, Some(savepoint)) = (&self.block, self.savepoints.last()) {
             savepoint.transaction.locks().release_since(savepoint.mark);
         }
+        self.advisory_locks.interrupt();
         self.release_advisory_locks();
     }
 

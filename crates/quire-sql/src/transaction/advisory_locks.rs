@@ -21,8 +21,8 @@ use crate::transaction::locks::{Locker, deadlock};
 
 /// For so long a statement that has ended waits to hear that its locks are released. They are, also when that takes longer.
 const RELEASE_MAX: Duration = Duration::from_secs(1);
-/// So often a call that waits checks whether its statement is cancelled. Only a call on the session's own task depends on this check:
-/// the session interrupts all others.
+/// So often a call that waits checks whether its statement is cancelled. A session whose statement fails interrupts the call sooner,
+/// unless the call runs on the session's own task.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle on a session's advisory locks.
@@ -153,7 +153,6 @@ impl AdvisoryLocks {
         if !self.shared.state.lock().is_in_use {
             return false;
         }
-        self.shared.interrupt.notify_waiters();
         self.release(|counts| {
             counts.end_attempts();
             savepoint.into_iter().for_each(|savepoint| counts.roll_back(savepoint, 0));
@@ -184,8 +183,13 @@ impl AdvisoryLocks {
     /// The session ends, and its locks with it.
     pub(crate) fn close(&self) {
         self.shared.state.lock().is_closed = true;
-        self.shared.interrupt.notify_waiters();
+        self.interrupt();
         self.send_if_free();
+    }
+
+    /// Ends the calls that are under way. After a statement that has succeeded those of its cursor go on.
+    pub(crate) fn interrupt(&self) {
+        self.shared.interrupt.notify_waiters();
     }
 
     fn release(&self, change: impl FnOnce(&mut Counts)) {
