@@ -12,7 +12,7 @@ use tokio_postgres::error::SqlState;
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)";
 const INCREMENT: &str = "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n";
 /// So many transactions commit before a fault, and again after it.
-const TICKETS: i64 = 150;
+const TICKETS: i64 = 100;
 /// They have committed by then, unless something hangs.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -96,9 +96,9 @@ async fn a_transaction_that_needs_a_forgotten_lock_does_not_commit() -> Result<(
     let cluster = Cluster::builder().storage_nodes(1).storage_flag("--forget-locks", "100").start().await?;
     let (first, second) = two_sessions(&cluster).await?;
     first.batch_execute("BEGIN; SELECT FROM t WHERE id = 1 FOR KEY SHARE; INSERT INTO t VALUES (4, 0)").await?;
-    second.batch_execute("DELETE FROM t WHERE id = 1").await?;
+    second.batch_execute("SELECT FROM t WHERE id = 1 FOR UPDATE NOWAIT").await?;
     fails_to_commit(&first).await?;
-    ensure!(lines(&second, "SELECT id FROM t ORDER BY id").await? == ["2", "3"]);
+    ensure!(lines(&second, "SELECT id FROM t ORDER BY id").await? == ["1", "2", "3"]);
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{ConflictTarget, DoUpdate, Expr, Ident, OnConflict, OnConflictAction, Statement, Value};
 use futures::StreamExt;
-use quire_types::{Deferrable, IndexForm, LockMode, PolicyCommand, TableDef};
+use quire_types::{Deferrable, IndexForm, LockMode, Lsn, PolicyCommand, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -44,6 +44,7 @@ use crate::syntax::user_calls::may_vary;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
+use crate::transaction::row_locks::concurrent;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
@@ -59,7 +60,25 @@ struct Upsert {
     keys: Vec<Arc<UniqueKey>>,
     excluding: Vec<usize>,
     change: TableChange,
+    late: LateDuplicates,
     written: Upserted,
+}
+
+/// Explains a duplicate of an arbiter's key that the statement has not made itself: another transaction has inserted the key since the
+/// statement looked for it. That happens only where the key's lock was lost or not taken, and is a conflict instead of a violation.
+struct LateDuplicates {
+    /// The names of the arbiters whose columns the statement does not set.
+    keys: Vec<String>,
+    /// The view on which the statement has first looked for conflicting rows.
+    looked_at: Option<Lsn>,
+}
+
+impl LateDuplicates {
+    fn explain(&self, error: SqlError, transaction: &Transaction) -> SqlError {
+        let is_of_arbiter = error.code == "23505" && self.keys.iter().any(|key| error.object.constraint.as_deref() == Some(key.as_str()));
+        let has_newer_view = self.looked_at.is_some_and(|lsn| transaction.locks().newest(lsn).is_some());
+        if is_of_arbiter && has_newer_view { concurrent("update") } else { error }
+    }
 }
 
 /// DO UPDATE, ready to run.
@@ -122,7 +141,9 @@ impl StatementContext {
         let begun = self.begin_change(&intent, whole, transaction).await?;
         let mut change = self.table_change(&intent, begun, transaction).await?;
         (change.locks_as_found, transaction.has_upserted) = (true, true);
-        let mut upsert = Upsert { target, keys, excluding, change, written: Upserted::default() };
+        let unchanged = keys.iter().filter(|key| !key.positions.iter().any(|position| set.contains(position)));
+        let late = LateDuplicates { keys: unchanged.map(|key| key.name.clone()).collect(), looked_at: None };
+        let mut upsert = Upsert { target, keys, excluding, change, late, written: Upserted::default() };
         let mut next = 0;
         for rows in slices(rows, upsert.change.rows_at_once()) {
             // The numbers that the rows had when they were given.
@@ -133,10 +154,12 @@ impl StatementContext {
                 given = chosen_numbers(&given, &stays);
             }
             if rows.num_rows() > 0 {
-                Box::pin(self.upsert_rows(&mut upsert, update.as_ref(), (&rows, &given), transaction)).await?;
+                let done = Box::pin(self.upsert_rows(&mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
+                done.map_err(|error| upsert.late.explain(error, transaction))?;
             }
         }
-        self.end_change(upsert.change, operations, transaction).await?;
+        let done = self.end_change(upsert.change, operations, transaction).await;
+        done.map_err(|error| upsert.late.explain(error, transaction))?;
         Ok(upsert.written)
     }
 
@@ -165,7 +188,9 @@ impl StatementContext {
             self.lock_excluded(&table, *constraint, rows).await?;
         }
         let of_statement = self.cell.get();
-        self.cell.set(of_statement.clone().at_newest([table.id])?);
+        let newest = of_statement.clone().at_newest([table.id])?;
+        upsert.late.looked_at.get_or_insert(newest.view.lsn);
+        self.cell.set(newest);
         let met = match (upsert.change.mode().is_row_by_row(), update) {
             (false, _) if self.is_changed_by_earlier_part(&table, transaction) => {
                 Box::pin(self.meet_after_parts(upsert, (update, &locks), (rows, given), transaction)).await?
