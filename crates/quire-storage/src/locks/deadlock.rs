@@ -28,7 +28,8 @@ impl LockTable {
                 return false;
             }
             let Some(cycle) = self.cycle(asked.owner, false).or_else(|| self.cycle(asked.owner, true)) else { break };
-            let in_queue = cycle.iter().find_map(|edge| Some((edge, edge.blocker.ahead_at?)));
+            // PostgreSQL, too, begins with the last such wait of the cycle.
+            let in_queue = cycle.iter().rev().find_map(|edge| Some((edge, edge.blocker.ahead_at?)));
             let Some((edge, ahead_at)) = in_queue.filter(|_| reorderings < REORDERINGS_MAX) else {
                 let listed = cycle.iter().map(|edge| self.listed_wait(edge.name, &edge.wait, vec![self.session(edge.blocker.owner).pid]));
                 self.events.push(Event::Deadlock(asked, listed.collect()));

@@ -142,6 +142,15 @@ fn a_cycle_through_the_order_of_a_queue_is_broken_without_a_victim() {
 }
 
 #[test]
+fn of_two_queues_in_a_cycle_the_later_one_is_reordered() {
+    let mut locks = Locks::new();
+    assert_eq!([locks.take(1, T, AccessShare), locks.take(2, U, AccessShare)], [Granted, Granted]);
+    assert_eq!([locks.take(3, T, AccessExclusive), locks.take(4, U, AccessExclusive)], [Waits; 2]);
+    assert_eq!([locks.take(1, U, AccessShare), locks.take(2, T, AccessShare)], [Waits; 2]);
+    assert_eq!(locks.search(2), "granted 1");
+}
+
+#[test]
 fn a_strong_lock_revokes_cached_ones_and_waits_for_what_the_nodes_have_granted() {
     let mut locks = Locks::new();
     let other = ClientId(2);
