@@ -130,12 +130,12 @@ impl StatementContext {
         Ok((is_gone && scope.is_shared(table.id)).then_some(("42P01", "relation no longer exists")))
     }
 
-    /// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so a lock that
-    /// keeps others out is released at once.
+    /// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so the lock is
+    /// released at once.
     async fn lock_in_turn(&self, scope: &Scope, table: &TableDef, mode: LockMode, if_locked: IfLocked) -> Result<(), SqlError> {
         let wanted = missing(scope, &[(table.id, mode)]);
         scope.locks.take(&wanted, if_locked, scope.view.lsn).await?;
-        if !self.is_in_block && !mode.is_weak() {
+        if !self.is_in_block {
             release(scope, &wanted);
         }
         Ok(())
