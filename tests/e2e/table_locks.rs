@@ -54,6 +54,25 @@ async fn lock_table_excludes_what_it_does_in_postgres() -> Result<()> {
 }
 
 #[tokio::test]
+async fn nextval_and_alter_sequence_wait_for_each_other() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
+    let (one, two) = (cluster.connect(0).await?, cluster.connect(1).await?);
+    one.batch_execute("CREATE SEQUENCE s; CREATE TABLE t (id bigint DEFAULT nextval('s'))").await?;
+    one.batch_execute("BEGIN; ALTER SEQUENCE s RESTART WITH 500").await?;
+    let insert = blocked(&two, "INSERT INTO t DEFAULT VALUES RETURNING id", &one).await?;
+    one.batch_execute("COMMIT").await?;
+    assert_eq!(insert.rows().await?, ["500"]);
+
+    two.batch_execute("BEGIN; SELECT nextval('s')").await?;
+    let alter = blocked(&one, "ALTER SEQUENCE s RESTART WITH 900", &two).await?;
+    assert_eq!(lines(&two, "SELECT nextval('s')").await?, ["502"]);
+    two.batch_execute("COMMIT").await?;
+    alter.rows().await?;
+    assert_eq!(lines(&two, "SELECT nextval('s')").await?, ["900"]);
+    cluster.stop().await
+}
+
+#[tokio::test]
 async fn lock_table_and_writers_wait_for_each_other() -> Result<()> {
     let mut cluster = Cluster::builder().storage_nodes(1).start().await?;
     let (one, two) = (cluster.connect(0).await?, cluster.connect(1).await?);

@@ -85,6 +85,7 @@ pub(super) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
         PgStatement::CreateTable(table) => found.create_table(&table.create),
         PgStatement::AlterTable(alter) => found.alter_table(&alter.known, &alter.further),
         PgStatement::AlterView(alter) => found.owned(&alter.view, AccessExclusive, Below::Nothing),
+        PgStatement::AlterSequence(alter) => found.alter_sequence(&alter.name),
         PgStatement::DropIndexes(drop) => {
             drop.names.iter().for_each(|name| found.owned(name, AccessExclusive, Below::Partitions));
             found.locks.yields = drop.is_concurrent;
@@ -183,6 +184,14 @@ impl Collector<'_> {
 
     fn owned(&mut self, name: &ObjectName, mode: LockMode, below: Below) {
         self.named(name, Rights::OWNERSHIP, mode, below);
+    }
+
+    /// Keeps out `nextval` and `setval`: a change of the sequence's position would fail the statement's commit.
+    fn alter_sequence(&mut self, name: &ObjectName) {
+        if let Some(Relation::Sequence(sequence)) = self.relation(name) {
+            self.locks.wants.push(Want::whole(RightsTarget::Relation(sequence.id), Rights::OWNERSHIP));
+            self.locks.tables.push((sequence.id, ShareRowExclusive));
+        }
     }
 
     fn read(&mut self, relations: impl IntoIterator<Item = TableId>) {

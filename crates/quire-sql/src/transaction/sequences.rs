@@ -13,13 +13,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quire_client::StorageClient;
+use quire_client::{IfLocked, StorageClient, WantedLock};
 use quire_kit::task;
-use quire_types::{CatalogChange, Isolation, Outcome, SequenceDef, SequencePosition, TableId};
+use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
-use crate::transaction::scope::ScopeCell;
+use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::sequence_blocks::{Blocks, Identity, identity};
 use crate::transaction::state::Transaction;
 
@@ -161,22 +161,35 @@ impl OwnSequences {
     }
 }
 
-impl ScopeCell {
+impl Scope {
     /// The sequence as the statement sees it, and whether it is committed just so.
     fn sequence(&self, id: TableId) -> Result<(Arc<SequenceDef>, bool), SqlError> {
-        let scope = self.get();
         let missing = || SqlError::new("42P01", format!("could not open relation with OID {id}"));
-        let sequence = scope.catalog.sequences.get(&id).cloned().ok_or_else(missing)?;
-        let committed = scope.view.catalog.sequences.get(&id).is_some_and(|c| c.epoch == sequence.epoch && c.name == sequence.name);
+        let sequence = self.catalog.sequences.get(&id).cloned().ok_or_else(missing)?;
+        let committed = self.view.catalog.sequences.get(&id).is_some_and(|c| c.epoch == sequence.epoch && c.name == sequence.name);
         Ok((sequence, committed))
     }
 
+    /// Like [`Scope::sequence`], for a caller that moves the sequence. It waits for an uncommitted ALTER SEQUENCE, and gives the
+    /// definition that this has left.
+    async fn lock_sequence(&self, id: TableId) -> Result<(Arc<SequenceDef>, bool), SqlError> {
+        let (seen, committed) = self.sequence(id)?;
+        if !committed {
+            return Ok((seen, false));
+        }
+        self.locks.take(&[WantedLock::new(LockName::Table(id), LockMode::RowExclusive)], IfLocked::Wait, self.view.lsn).await?;
+        let newest = self.locks.newest(self.view.lsn).and_then(|view| view.catalog.sequences.get(&id).cloned());
+        Ok((newest.filter(|newest| identity(newest) == identity(&seen)).unwrap_or(seen), true))
+    }
+}
+
+impl ScopeCell {
     /// `nextval`, so many times.
     pub(crate) async fn next_values(&self, id: TableId, count: usize) -> Result<Vec<i64>, SqlError> {
         if count == 0 {
             return Ok(vec![]);
         }
-        let (sequence, committed) = self.sequence(id)?;
+        let (sequence, committed) = self.get().lock_sequence(id).await?;
         let is_ordered = sequence.cache == 1 && self.settings().lock().in_force().ordered_sequences;
         let values = if committed && is_ordered {
             self.sequences()?.next_ordered(&sequence, count).await?
@@ -209,7 +222,7 @@ impl ScopeCell {
 
     /// `setval`.
     pub(crate) fn set_value(&self, id: TableId, value: i64, called: bool) -> Result<(), SqlError> {
-        let (sequence, committed) = self.sequence(id)?;
+        let (sequence, committed) = task::wait(self.get().lock_sequence(id))?;
         check_settable(&sequence, value)?;
         let position = SequencePosition { last: value, called };
         if committed {
@@ -225,7 +238,7 @@ impl ScopeCell {
 
     /// `currval`.
     pub(crate) fn current_value(&self, id: TableId) -> Result<i64, SqlError> {
-        let (sequence, _) = self.sequence(id)?;
+        let (sequence, _) = self.get().sequence(id)?;
         let value = self.own_sequences().lock().values.get(&identity(&sequence)).copied();
         value.ok_or_else(|| SqlError::new("55000", format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name)))
     }

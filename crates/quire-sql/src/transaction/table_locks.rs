@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_client::{IfLocked, View, WantedLock};
-use quire_types::{LockMode, LockName, Outcome, TableId};
+use quire_types::{Catalog, LockMode, LockName, Outcome, TableId};
 
 use crate::SqlError;
 use crate::base::errors::outcome_error;
@@ -21,7 +21,8 @@ pub(crate) enum Stage {
 impl Scope {
     /// Whether other transactions know the relation: it is neither temporary nor new.
     pub(crate) fn is_shared(&self, relation: TableId) -> bool {
-        self.as_of.is_none() && (self.view.catalog.tables.contains_key(&relation) || self.view.catalog.views.contains_key(&relation))
+        let Catalog { tables, views, sequences, .. } = self.view.catalog.as_ref();
+        self.as_of.is_none() && (tables.contains_key(&relation) || views.contains_key(&relation) || sequences.contains_key(&relation))
     }
 
     /// Locks tables and views in the order given: 55P03, 40P01, or the error of a restart.
