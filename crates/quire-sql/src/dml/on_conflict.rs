@@ -252,6 +252,10 @@ impl StatementContext {
     async fn conflicting(&mut self, upsert: &Upsert, rows: &RecordBatch, transaction: &Transaction) -> Result<RoaringTreemap, SqlError> {
         let mut met = RoaringTreemap::new();
         for key in &upsert.keys {
+            // At SERIALIZABLE the plan counts as a read of the table. Keys that no row has are certified by their insertion.
+            if transaction.certified_reads().is_some() && !self.meets_any(&upsert.target.def, key, rows, transaction).await? {
+                continue;
+            }
             let found = self.meet(&upsert.target, rows, key, vec![]).await?;
             found.iter().try_for_each(|batch| transaction.check_visible(upsert.target.def.id, &row_ids(batch, 1)))?;
             met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
@@ -269,12 +273,23 @@ impl StatementContext {
         Ok(met)
     }
 
+    /// Whether the table has the key of one of the new rows.
+    async fn meets_any(
+        &self,
+        table: &Arc<TableDef>,
+        key: &UniqueKey,
+        rows: &RecordBatch,
+        transaction: &Transaction,
+    ) -> Result<bool, SqlError> {
+        let wanted = key.distinct(&key.columns(rows)?)?;
+        Ok(wanted.num_rows() > 0 && self.present(table, key, &wanted, transaction).await?.contains(&true))
+    }
+
     /// Whether one new row conflicts with the table as the statement and its triggers have left it so far.
     async fn conflicts_now(&mut self, upsert: &Upsert, row: &RecordBatch, transaction: &Transaction) -> Result<bool, SqlError> {
         let table = &upsert.target.def;
         for key in &upsert.keys {
-            let wanted = key.columns(row)?;
-            if wanted.num_rows() > 0 && self.present(table, key, &wanted, transaction).await?.contains(&true) {
+            if self.meets_any(table, key, row, transaction).await? {
                 if transaction.certified_reads().is_some() {
                     // Only what a plan reads is certified.
                     self.meet(&upsert.target, row, key, vec![]).await?;
@@ -324,10 +339,13 @@ impl StatementContext {
         }
         // The keys go before the rows are waited for: the holder of a row may want its key.
         locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
+        // As in PostgreSQL, the columns that SET names decide the mode here, not their values.
+        let is_set = |key: &UniqueKey| key.form.is_none() && key.positions.iter().any(|position| columns.set().contains(position));
+        let mode = if change.target().keys.iter().any(|key| is_set(key)) { LockMode::Delete } else { LockMode::Update };
         for batch in found {
             // As in PostgreSQL, also the rows that WHERE refuses are locked.
             let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
-            self.lock_found(change.target(), (&row_ids(&batch, 1), &before), LockMode::Update, transaction).await?;
+            self.lock_found(change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
             for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
                 if change.mode().is_row_by_row() && transaction.current_id(table.id, id).is_none() {
                     return Err(twice());
