@@ -53,12 +53,15 @@ impl Session {
 
     async fn as_host(&mut self, mut host: Host, job: &Job, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
         let locks = self.locker.begin();
-        locks.0.take_before_snapshot(&wanted_ahead(rows, &locks.0), IfLocked::WaitAhead).await?;
+        match locks.0.take_before_snapshot(&wanted_ahead(rows, &locks.0), IfLocked::WaitAhead).await {
+            Err(error) if self.may_retry(&error) => return Ok(None),
+            taken => drop(taken?),
+        }
         host.close();
         let mut transaction = self.new_transaction(self.snapshot().await?).with_locks(locks);
         self.statement.cell.set(transaction.scope());
         let response = match self.step(job.clone(), &mut transaction).await {
-            Err(error) if is_retryable(&error) => return Ok(None),
+            Err(error) if self.may_retry(&error) => return Ok(None),
             done => done?,
         };
         if !self.can_be_joined(&transaction) {

@@ -18,8 +18,8 @@ use crate::session::transaction_block::Block;
 use crate::syntax::pg_statement::PgStatement;
 use crate::transaction::state::Transaction;
 
-/// Fresh snapshots that a single statement is tried on before its client is told of the conflict. Locks leave few conflicts: those of
-/// definitions, of the higher isolation levels, and of a log below level 7.
+/// Fresh snapshots that a single statement is tried on before its client is told of the conflict. Locks leave few conflicts: deadlocks,
+/// and those of definitions, of the higher isolation levels, and of a log below level 7.
 const ATTEMPTS_MAX: usize = 100;
 
 impl Session {
@@ -105,9 +105,15 @@ impl Session {
             let (locks, is_early) = (self.locker.begin(), early.is_some());
             let view = match early.take() {
                 Some(view) => view,
-                None => match self.lock_ahead(rows.as_ref(), &locks.0).await? {
-                    Some(view) => view,
-                    None => self.snapshot_at(set.as_of).await?,
+                None => match self.lock_ahead(rows.as_ref(), &locks.0).await {
+                    Ok(Some(view)) => view,
+                    Ok(None) => self.snapshot_at(set.as_of).await?,
+                    Err(error) if self.may_retry(&error) && attempt < ATTEMPTS_MAX => {
+                        attempt += 1;
+                        self.statement.work.retries += 1;
+                        continue;
+                    }
+                    Err(error) => return Err(error),
                 },
             };
             let mut transaction = self.new_transaction(view.clone()).with_locks(locks);
@@ -130,7 +136,7 @@ impl Session {
                     tracing::debug!(%error, "statement failed on the latest snapshot, trying again on a fresh one");
                     self.statement.notices.clear();
                 }
-                Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX && !streams => {
+                Err(error) if self.may_retry(&error) && attempt < ATTEMPTS_MAX && !streams => {
                     tracing::debug!(attempt, %error, "statement lost to another transaction, trying again on a fresh snapshot");
                     self.statement.notices.clear();
                     attempt += 1;
@@ -139,6 +145,12 @@ impl Session {
                 result => return result,
             }
         }
+    }
+
+    /// Whether a statement that is a transaction of its own may run again after this error. The victim of a deadlock may, because its locks
+    /// are released. Advisory locks may outlast the transaction, so a session that holds one would close the same cycle again.
+    pub(super) fn may_retry(&self, error: &SqlError) -> bool {
+        is_retryable(error) || error.code == "40P01" && !self.advisory_locks.are_held()
     }
 
     /// Makes segments of the rows of many small statements. A function's session does not: the statement that has called the function

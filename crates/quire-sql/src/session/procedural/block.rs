@@ -8,7 +8,6 @@ use quire_functions::character_position;
 use quire_plpgsql::{Call, Error, Function, Returned, Signature};
 
 use crate::SqlError;
-use crate::base::errors::is_retryable;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
@@ -94,7 +93,7 @@ impl Session {
                     }
                 };
                 match done {
-                    Err(error) if is_retryable(&error) && attempt < ATTEMPTS_MAX && ended == self.procedural.ended => {
+                    Err(error) if self.may_retry(&error) && attempt < ATTEMPTS_MAX && ended == self.procedural.ended => {
                         tracing::debug!(attempt, %error, "a block lost to another transaction, trying again on a fresh snapshot");
                         self.statement.notices.clear();
                         self.advisory_locks.undo(advisory);
