@@ -1,15 +1,18 @@
 //! What clients of two compute nodes see, many at a time, must have an explanation; and the judge of it must be able to say no.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use quire_tests::Quire;
 use quire_tests::history::{Op, Promise, Told, Transaction, check};
 use quire_tests::workload::{self, Clients, Stop};
+use quire_tests::{Quire, program};
 
-/// How long clients go on: enough for some hundred transactions on a busy machine.
+/// How long clients go on at least.
 const SLICE: Duration = Duration::from_secs(3);
+/// They have sent enough commits by then, unless something hangs.
+const PATIENCE: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SEED: u64 = 20;
 
 async fn two_nodes() -> Result<Quire> {
@@ -21,22 +24,29 @@ fn clients(quire: &Quire, isolation: &'static str) -> Clients {
     Clients { addresses: quire.addresses().to_vec(), count: 6, seed: SEED, isolation, expected: &[] }
 }
 
-fn stop_after(time: Duration) -> Stop {
-    let stop = Stop::default();
-    let given = stop.clone();
-    let mut task = tokio::task::JoinSet::new();
-    task.spawn(async move {
+/// Runs a workload for a time, and on a busy machine until it has sent so many commits.
+async fn run<T>(quire: &mut Quire, (time, commits): (Duration, u64), workload: impl AsyncFnOnce(Stop) -> Result<T>) -> Result<T> {
+    let (stop, process) = (Stop::default(), &*quire.process());
+    let sent = async || anyhow::Ok(program::metric(&process.metrics().await?, "quire_client_commits_per_request_sum", &[]));
+    let goal = sent().await? + commits;
+    let stopping = async {
+        let began = Instant::now();
         tokio::time::sleep(time).await;
+        while sent().await? < goal {
+            ensure!(began.elapsed() < PATIENCE, "transactions do not commit");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         stop.store(true, Ordering::Relaxed);
-    });
-    task.detach_all();
-    given
+        anyhow::Ok(())
+    };
+    Ok(tokio::try_join!(Box::pin(workload(stop.clone())), stopping)?.0)
 }
 
 async fn lists(isolation: &'static str, promise: Promise) -> Result<()> {
-    let quire = two_nodes().await?;
+    let mut quire = two_nodes().await?;
     workload::make_lists(quire.address()).await?;
-    let history = workload::lists(&clients(&quire, isolation), stop_after(SLICE)).await?;
+    let clients = clients(&quire, isolation);
+    let history = run(&mut quire, (SLICE, 120), async |stop| workload::lists(&clients, stop).await).await?;
     let committed = history.iter().filter(|t| t.told == Told::Committed).count();
     println!("{committed} of {} transactions committed", history.len());
     ensure!(committed > 50, "only {committed} of {} transactions committed", history.len());
@@ -55,10 +65,11 @@ async fn serializable_is_serializable() -> Result<()> {
 
 #[tokio::test]
 async fn transfers_keep_the_sum() -> Result<()> {
-    let quire = two_nodes().await?;
+    let mut quire = two_nodes().await?;
     workload::make_bank(quire.address()).await?;
     for isolation in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
-        let moved = workload::bank(&clients(&quire, isolation), stop_after(SLICE / 2)).await?;
+        let clients = clients(&quire, isolation);
+        let moved = run(&mut quire, (SLICE / 2, 15), async |stop| workload::bank(&clients, stop).await).await?;
         println!("{isolation}: {moved} transfers");
         ensure!(moved > 5, "{isolation}: only {moved} transfers");
     }
@@ -67,9 +78,10 @@ async fn transfers_keep_the_sum() -> Result<()> {
 
 #[tokio::test]
 async fn a_counter_gives_each_number_once_and_never_goes_back() -> Result<()> {
-    let quire = two_nodes().await?;
+    let mut quire = two_nodes().await?;
     workload::make_counter(quire.address()).await?;
-    let last = workload::counter(&clients(&quire, "READ COMMITTED"), stop_after(SLICE)).await?;
+    let clients = clients(&quire, "READ COMMITTED");
+    let last = run(&mut quire, (SLICE, 30), async |stop| workload::counter(&clients, stop).await).await?;
     println!("counted to {last}");
     ensure!(last > 20, "only counted to {last}");
     Ok(())
