@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Ident, Join, JoinOperator, LimitClause, ObjectName, Offset, OffsetRows, Query, Select, SetExpr, Statement,
     TableAlias, TableFactor, TableWithJoins, Value, Visitor, VisitorMut,
 };
-use quire_walk::{Visit, VisitMut};
+use quire_walk::{Visit, VisitMut, visit_relations};
 
 use crate::SqlError;
 use crate::names::planner_schema::PlannerSchema;
@@ -184,7 +184,10 @@ impl Rewriter<'_> {
         let refuse = |what: &str| Err(SqlError::new("0A000", format!("FOR {} cannot be applied to {what}", lock.strength())));
         let pass_over = |what: &str| if is_named { refuse(what) } else { Ok(()) };
         let (name, alias) = match factor {
-            TableFactor::Derived { .. } if nullable => return refuse("the nullable side of an outer join"),
+            TableFactor::Derived { subquery, .. } if nullable => {
+                let reads_tables = visit_relations(&*subquery, |_| ControlFlow::Break(())).is_break();
+                return if reads_tables { refuse("the nullable side of an outer join") } else { Ok(()) };
+            }
             TableFactor::Derived { subquery, .. } => {
                 subquery.locks.push(lock.inherited());
                 return Ok(());

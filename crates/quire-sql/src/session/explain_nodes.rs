@@ -27,7 +27,8 @@ const ROW_COST: f64 = 0.01;
 /// Bytes that a value of varying length counts for, as in PostgreSQL without statistics.
 const VARYING_BYTES: usize = 32;
 /// Operators that are a node and have nothing more to say, by their names.
-const PLAIN: [(&str, &str); 12] = [
+const PLAIN: [(&str, &str); 13] = [
+    ("LockRowsExec", "LockRows"),
     ("UnionExec", "Append"),
     ("InterleaveExec", "Append"),
     ("RecursiveQueryExec", "Recursive Union"),
