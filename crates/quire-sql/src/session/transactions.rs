@@ -69,7 +69,7 @@ impl Session {
         }
         let response = self.attempts(job, transaction).await?;
         transaction.may_restart = outer_may_restart;
-        if !transaction.is_within_statement && transaction.has_reads_to_certify() {
+        if !transaction.is_within_statement && transaction.reads_to_certify().is_some() {
             Box::pin(transaction.check_reads(&self.statement.engine.client, &self.statement.engine.source)).await?;
         }
         Ok(response)

@@ -27,7 +27,7 @@ impl Transaction {
         let state = self.locks().state();
         let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
         state.iter().for_each(|state| state.rows.add_clauses(&mut reads, |id| self.writes.get(&id).map(|write| write.deleted.clone())));
-        self.certified_reads().iter().for_each(|certified| certified.add_to(&mut reads));
+        self.reads_to_certify().iter().for_each(|certified| certified.add_to(&mut reads));
         let found_at = state.as_ref().and_then(|state| state.rows.oldest());
         let checked_at = writes.iter().flat_map(|write| write.checked_at.lsns()).chain(found_at);
         let mut commit = Commit {

@@ -4,6 +4,8 @@
 //! first statement after the other commit, and the application does no further work in vain. This check looks only at a sample of the
 //! reads, so it may miss a conflict. The log certifies all reads.
 
+use std::sync::Arc;
+
 use quire_client::{StorageClient, View};
 use quire_scan::OwnRows;
 use quire_types::Outcome;
@@ -12,20 +14,20 @@ use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error, scan_error};
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
-use crate::table::read_set::ReadSample;
+use crate::table::read_set::{ReadSample, Reads};
 use crate::table::stored_keys::KeyRows;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// Whether the log will certify the transaction's reads. It does not for a transaction without changes.
-    pub(crate) fn has_reads_to_certify(&self) -> bool {
-        self.certified_reads().is_some() && self.has_changes()
+    /// The reads that the log will certify. A transaction that has only read and locked is serializable at its snapshot.
+    pub(crate) fn reads_to_certify(&self) -> Option<Arc<Reads>> {
+        self.certified_reads().filter(|_| self.has_effects())
     }
 
     /// 40001 if a commit since the transaction's snapshot has written what the transaction read.
     pub(crate) async fn check_reads(&self, client: &StorageClient, source: &PageColumns) -> Result<(), SqlError> {
-        let samples = self.certified_reads().map(|reads| reads.samples()).unwrap_or_default();
+        let samples = self.reads_to_certify().map(|reads| reads.samples()).unwrap_or_default();
         if samples.is_empty() {
             return Ok(());
         }

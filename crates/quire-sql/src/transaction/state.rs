@@ -410,8 +410,13 @@ impl Transaction {
 
     /// True when there is something to commit.
     pub(crate) fn has_changes(&self) -> bool {
+        self.has_effects() || self.locks.are_certified()
+    }
+
+    /// Whether others will see something of it after its commit. Locks are no such thing.
+    pub(super) fn has_effects(&self) -> bool {
         let writes = self.writes.iter().any(|(id, write)| !write.is_empty() && !self.is_temp(*id));
-        !self.changes.is_empty() || writes || !self.notifications.is_empty() || self.locks.are_certified()
+        !self.changes.is_empty() || writes || !self.notifications.is_empty()
     }
 
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
