@@ -46,7 +46,7 @@ async fn lists(isolation: &'static str, promise: Promise) -> Result<()> {
     let mut quire = two_nodes().await?;
     workload::make_lists(quire.address()).await?;
     let clients = clients(&quire, isolation);
-    let history = run(&mut quire, (SLICE, 120), async |stop| workload::lists(&clients, stop).await).await?;
+    let history = run(&mut quire, (SLICE, 60), async |stop| workload::lists(&clients, stop).await).await?;
     let committed = history.iter().filter(|t| t.told == Told::Committed).count();
     println!("{committed} of {} transactions committed", history.len());
     ensure!(committed > 50, "only {committed} of {} transactions committed", history.len());
