@@ -28,20 +28,17 @@ pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
 
 /// WITH ORDINALITY follows a call. Behind the name of a table it is the mark for ONLY, which only stored definitions have.
 pub(crate) fn check_ordinality(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
-    let names_a_query = |at: usize| match (tokens.get(at), tokens.get(at + 1)) {
-        (Some(next), _) if next.token == Token::LParen => true,
-        (next, Some(after)) if is_word(next, "AS") => {
-            after.token == Token::LParen || matches!(keyword(Some(after)), Keyword::MATERIALIZED | Keyword::NOT)
-        }
-        _ => false,
-    };
+    let opens = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::LParen);
+    let begins_a_query = |at: usize| opens(at) || matches!(keyword(tokens.get(at)), Keyword::MATERIALIZED | Keyword::NOT);
+    let names_a_query = |at: usize| opens(at) || is_word(tokens.get(at), "AS") && begins_a_query(at + 1);
     let follows_a_name = |at: &usize| {
         matches!(tokens[at - 1].token, Token::Word(_))
             && keyword(tokens.get(*at)) == Keyword::WITH
             && keyword(tokens.get(at + 1)) == Keyword::ORDINALITY
             && !names_a_query(at + 2)
     };
-    (1..tokens.len()).find(follows_a_name).map_or(Ok(()), |at| Err(syntax_error(&tokens[at].token).at_span(tokens[at].span)))
+    let mut places = tokens.iter().enumerate().skip(1).map(|(at, _)| at);
+    places.find(follows_a_name).map_or(Ok(()), |at| Err(syntax_error(&tokens[at].token).at_span(tokens[at].span)))
 }
 
 /// A word between CREATE and the kind of object that does not go with that kind, as in `CREATE TEMP INDEX`.
