@@ -14,7 +14,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
 use futures::future::BoxFuture;
-use quire_client::View;
+use quire_client::{IfLocked, View};
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, SqlType, TableDef, TableId};
 
 use crate::base::errors::datafusion_error;
@@ -23,7 +23,7 @@ use crate::dml::foreign_key_filters::among_keys;
 use crate::dml::foreign_key_values::as_values_of;
 use crate::dml::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
 use crate::dml::trigger_access::{TableAccess, table_access};
-use crate::dml::update_delete::{RowChange, row_ids};
+use crate::dml::update_delete::{RowChange, Target, row_ids, table_rows};
 use crate::names::inherited::holders;
 use crate::names::planner_schema::PlannerSchema;
 use crate::planner::statement_context::StatementContext;
@@ -34,7 +34,7 @@ use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::row_events::Operation;
-use crate::transaction::row_locks::concurrent;
+use crate::transaction::row_locks::{FoundRows, concurrent, row_key};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 use crate::values::Home;
@@ -252,12 +252,44 @@ impl StatementContext {
         let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
         let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
         let ConstraintKind::ForeignKey { columns, .. } = &constraint.kind else { return Ok(()) };
-        let Some(row) = self.pointing_row(&child, columns, keys, transaction).await? else { return Ok(()) };
+        let row = loop {
+            let Some(row) = self.pointing_row(&child, columns, keys, transaction).await? else { return Ok(()) };
+            if Box::pin(self.lock_referencing(&child, columns, &row, transaction)).await? {
+                break row;
+            }
+        };
         let detail =
             format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &self.statement_home())?, child.name);
         let message =
             format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
         Err(SqlError::new("23503", message).with_detail(detail).on_table(&child).on_constraint(name))
+    }
+
+    /// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row: another transaction may be deleting
+    /// it. False if the row has gone since the current scope's view.
+    async fn lock_referencing(
+        &mut self,
+        child: &Arc<TableDef>,
+        columns: &[ColumnId],
+        key: &RecordBatch,
+        transaction: &Transaction,
+    ) -> Result<bool, SqlError> {
+        let scope = self.cell.get();
+        let staged_key = self.cell.ephemeral.add(Arc::new(staged(key, None)?));
+        for (table, columns) in holders(transaction.catalog(), child, columns) {
+            let positions: Vec<usize> = columns.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect();
+            let target = self.target_of(table.clone(), None);
+            self.cell.permits.add_owned(table.id);
+            let from = vec![target.relation(), staged_key.named(quoted(GONE))];
+            let query = queries::select(target.items(vec![], vec![]), from, Some(joined_with_keys(&target, &positions, key)?));
+            let Some(found) = Box::pin(self.first_row(query)).await? else { continue };
+            let (ids, row) = (row_ids(&found, 0), table_rows(&table.arrow_schema_nullable(), found.columns()[1..].to_vec())?);
+            let own_key = self.unique_keys(&table)?.into_iter().find(|key| Some(key.ordinal) == row_key(&table));
+            let keys = own_key.as_ref().map(|key| key.project(&row).map(|values| (key, values))).transpose()?;
+            let found = FoundRows { table: &table, ids: &ids, keys };
+            return Ok(scope.lock_or_find_changed(&found, LockMode::ForKeyShare, IfLocked::Wait, &self.engine.source).await?.is_empty());
+        }
+        Ok(true)
     }
 
     /// One of the keys at which a row of the table points, as the transaction has it now.
@@ -334,12 +366,7 @@ impl StatementContext {
         let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
         let target = self.target_of(child.clone(), None);
         let staged_column = |name: String| column_of(&quoted(GONE), name);
-        let same = positions.iter().enumerate().map(|(i, p)| {
-            let column = &child.columns[*p];
-            equal(target.column(&column.name), of_type(staged_column(old_name(i)), column.ty))
-        });
-        let among = among_keys(child, &positions, &gone.keys, |name| target.column(name))?;
-        let selection = Some(all(same.chain(among)));
+        let selection = Some(joined_with_keys(&target, &positions, &gone.keys)?);
         let mut values = vec![];
         for (i, p) in positions.iter().enumerate() {
             values.push(match action {
@@ -366,6 +393,16 @@ impl StatementContext {
 /// The transaction's scope, with the newest rows of a referencing table.
 fn newest_scope(child: &Arc<TableDef>, transaction: &Transaction) -> Result<Scope, SqlError> {
     transaction.scope().at_newest(transaction.catalog().with_rows(child).iter().map(|table| table.id))
+}
+
+/// The condition that joins the target's columns at these positions with the staged keys.
+fn joined_with_keys(target: &Target, positions: &[usize], keys: &RecordBatch) -> Result<Expr, SqlError> {
+    let same = positions.iter().enumerate().map(|(i, position)| {
+        let column = &target.def.columns[*position];
+        equal(target.column(&column.name), of_type(column_of(&quoted(GONE), old_name(i)), column.ty))
+    });
+    let among = among_keys(&target.def, positions, keys, |name| target.column(name))?;
+    Ok(all(same.chain(among)))
 }
 
 /// The condition that a row of the child points at a row of the staged keys.
