@@ -94,5 +94,6 @@ def install(shelf: Shelf) -> Scenario:
     return scenario
 
 
-# Synapse runs at REPEATABLE READ, and retries after a conflict.
-APPLICATION = Application(install, "ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0", handled_errors="40001")
+# Synapse runs at REPEATABLE READ and retries after a conflict. It also retries when two sessions take one of its own locks at once.
+HANDLED_ERRORS = '40001|23505 .* "worker_read_write_locks_mode_type"'
+APPLICATION = Application(install, "ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0", HANDLED_ERRORS)
