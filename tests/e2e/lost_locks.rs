@@ -102,6 +102,17 @@ async fn a_transaction_that_needs_a_forgotten_lock_does_not_commit() -> Result<(
     Ok(())
 }
 
+#[tokio::test]
+async fn a_new_foreign_key_to_a_partitioned_table_holds_without_locks() -> Result<()> {
+    let cluster = Cluster::builder().storage_nodes(1).storage_flag("--forget-locks", "100").start().await?;
+    let (first, second) = two_sessions(&cluster).await?;
+    let parent = "CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE p1 PARTITION OF p DEFAULT";
+    first.batch_execute(&format!("{parent}; INSERT INTO p VALUES (1), (2), (3)")).await?;
+    first.batch_execute("BEGIN; ALTER TABLE t ADD FOREIGN KEY (id) REFERENCES p").await?;
+    second.batch_execute("TRUNCATE p1").await?;
+    fails_to_commit(&first).await
+}
+
 /// Waits until so many more tickets are there.
 async fn more_tickets(observer: &Client) -> Result<()> {
     let polling = async {

@@ -451,16 +451,9 @@ impl StatementContext {
         for sequence in sequences {
             transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
         }
-        let mut referenced = BTreeSet::new();
-        for (constraint, _) in def.constraints.iter().zip(&origins).filter(|(_, origin)| origin.is_none()) {
-            if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind
-                && *references != def.id
-                && !is_enforced(&def, constraint, transaction)
-            {
-                referenced.insert(*references);
-            }
-        }
-        referenced.into_iter().try_for_each(|id| transaction.touch("ALTER TABLE", id))?;
+        let new = def.constraints.iter().zip(&origins).filter(|(one, origin)| origin.is_none() && !is_enforced(&def, one, transaction));
+        let new: Vec<_> = new.map(|(constraint, _)| constraint).collect();
+        transaction.touch_referenced("ALTER TABLE", &def, &new)?;
         if def.is_partitioned() {
             // Its partitions have the rows.
             return transaction.redefine("ALTER TABLE", def, &origins);

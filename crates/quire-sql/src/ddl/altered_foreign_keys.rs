@@ -31,9 +31,7 @@ impl StatementContext {
             check_comparable(&constraint.name, (&child, columns), (&parent, referenced))?;
             self.check_constraint(&child, &constraint, transaction).await?;
             let other = if child.id == def.id { parent } else { child };
-            if other.id != def.id {
-                transaction.write("ALTER TABLE", other.id, other.version)?.unwritten = true;
-            }
+            transaction.keep_other_end(def.id, other.id)?;
         }
         Ok(())
     }

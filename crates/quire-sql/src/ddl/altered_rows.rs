@@ -139,8 +139,8 @@ impl StatementContext {
         if needs_unwritten {
             transaction.write("ALTER TABLE", id, version)?.unwritten = true;
         }
-        for parent in parents.into_iter().filter(|p| p.id != id) {
-            transaction.write("ALTER TABLE", parent.id, parent.version)?.unwritten = true;
+        for parent in parents {
+            transaction.keep_other_end(id, parent.id)?;
         }
         self.cell.set(transaction.scope());
         Ok(())

@@ -85,7 +85,7 @@ impl StatementContext {
         for sequence in new.sequences {
             transaction.change("CREATE TABLE", CatalogChange::CreateSequence(sequence))?;
         }
-        transaction.touch_referenced("CREATE TABLE", &new.def)?;
+        transaction.touch_referenced("CREATE TABLE", &new.def, &new.def.constraints.iter().collect::<Vec<_>>())?;
         let (id, is_below) = (new.def.id, !new.def.inheritance.parents.is_empty());
         transaction.change("CREATE TABLE", CatalogChange::CreateTable(new.def))?;
         if is_below {

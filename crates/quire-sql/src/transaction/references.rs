@@ -1,12 +1,14 @@
 //! Which tables have foreign keys that point at which.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quire_types::{Catalog, ConstraintDef, ConstraintKind, TableDef, TableId};
 
+use crate::SqlError;
 use crate::names::inherited::columns_in;
+use crate::transaction::state::Transaction;
 
 /// The table that a constraint points at.
 fn pointed_at(constraint: &ConstraintDef) -> Option<TableId> {
@@ -73,5 +75,29 @@ impl References {
         let pointing = Arc::new(pointing);
         *known = Some((catalog.clone(), pointing.clone()));
         pointing
+    }
+}
+
+impl Transaction {
+    /// A table at the other end of a foreign key of the table `own`, with its partitions.
+    fn other_ends(&self, own: TableId, other: TableId) -> Vec<Arc<TableDef>> {
+        let Some(other) = self.catalog().tables.get(&other) else { return vec![] };
+        let tables = if other.is_partitioned() { self.catalog().descendants(other) } else { vec![other.clone()] };
+        tables.into_iter().filter(|table| table.id != own).collect()
+    }
+
+    /// The tables that new foreign keys of a definition point at get a new version. A statement that changes their rows, and was planned
+    /// without those foreign keys, has to be planned again.
+    pub(crate) fn touch_referenced(&mut self, what: &str, def: &TableDef, new: &[&ConstraintDef]) -> Result<(), SqlError> {
+        let referenced = new.iter().filter_map(|constraint| pointed_at(constraint)).flat_map(|id| self.other_ends(def.id, id));
+        referenced.map(|table| table.id).collect::<BTreeSet<_>>().into_iter().try_for_each(|id| self.touch(what, id))
+    }
+
+    /// A foreign key between two tables has been checked: the commit fails if the other table has been written since.
+    pub(crate) fn keep_other_end(&mut self, own: TableId, other: TableId) -> Result<(), SqlError> {
+        for table in self.other_ends(own, other) {
+            self.write("ALTER TABLE", table.id, table.version)?.unwritten = true;
+        }
+        Ok(())
     }
 }

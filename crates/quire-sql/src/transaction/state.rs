@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_scan::OwnRows;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, ConstraintKind, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert,
-    LockMode, Lsn, Need, Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,
+    Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TxnId,
 };
 
 use crate::SqlError;
@@ -581,21 +581,6 @@ impl Transaction {
     pub(crate) fn say_again(&mut self, what: &str, comments: Vec<(CommentTarget, Arc<str>)>) -> Result<(), SqlError> {
         for (target, text) in comments {
             self.change(what, CatalogChange::SetComment { target, text: Some(text) })?;
-        }
-        Ok(())
-    }
-
-    /// The tables that a definition's foreign keys point at get a new version: whoever planned a change of their rows without knowing of the
-    /// foreign key must plan it again.
-    pub(crate) fn touch_referenced(&mut self, what: &str, def: &TableDef) -> Result<(), SqlError> {
-        let referenced = def.constraints.iter().filter_map(|c| match &c.kind {
-            ConstraintKind::ForeignKey { references, .. } if *references != def.id => Some(*references),
-            _ => None,
-        });
-        for id in referenced.collect::<std::collections::BTreeSet<_>>() {
-            let Some(parent) = self.catalog.tables.get(&id).cloned() else { continue };
-            let ordinals: Vec<Option<u32>> = (0..parent.constraints.len() as u32).map(Some).collect();
-            self.redefine(what, TableDef { version: parent.version + 1, ..parent.as_ref().clone() }, &ordinals)?;
         }
         Ok(())
     }
