@@ -34,7 +34,8 @@ class Table:
 
     def __init__(self, load: Load) -> None:
         self.load = load
-        self.first_rows = self.rows = load.scaled(200_000)
+        # At least so many that an UPDATE of all rows locks them by a bitmap.
+        self.first_rows = self.rows = load.scaled(200_000, least=10_000)
         self.sum = 0
         self.odd_keys, self.even_keys = itertools.count(FIRST_NEW_KEY + 1, 2), itertools.count(FIRST_NEW_KEY, 2)
         load.execute(
