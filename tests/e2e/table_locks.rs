@@ -69,6 +69,11 @@ async fn nextval_and_alter_sequence_wait_for_each_other() -> Result<()> {
     two.batch_execute("COMMIT").await?;
     alter.rows().await?;
     assert_eq!(lines(&two, "SELECT nextval('s')").await?, ["900"]);
+
+    one.batch_execute("BEGIN; ALTER SEQUENCE s RESTART WITH 7").await?;
+    let query = blocked(&two, "SELECT nextval('s') FROM generate_series(1, 2)", &one).await?;
+    one.batch_execute("COMMIT").await?;
+    assert_eq!(query.rows().await?, ["7", "8"]);
     cluster.stop().await
 }
 

@@ -74,7 +74,7 @@ impl Drop for OwnedLocks {
     fn drop(&mut self) {
         if let Some(held) = &self.0.0 {
             held.note_release(held.owner.end());
-            *held.state.lock() = State::default();
+            *held.state.lock() = State { has_ended: true, ..State::default() };
         }
     }
 }
@@ -93,6 +93,8 @@ struct Held {
 pub(super) struct State {
     /// The newest view that a lock has brought, with the catalog of all databases.
     newest: Option<Arc<View>>,
+    /// The transaction is over, and takes no more locks.
+    has_ended: bool,
     /// The error under way asks for a restart.
     restarts: bool,
     /// Locks that the statement took before it ran, and of whose rows it has not shown yet that it needs them.
@@ -214,6 +216,11 @@ impl Locks {
 
     pub(super) fn state(&self) -> Option<MutexGuard<'_, State>> {
         self.0.as_ref().map(|held| held.state.lock())
+    }
+
+    /// Locks of a new owner, if the transaction is over: a query outside a block makes its rows after its commit.
+    pub(super) fn successor(&self) -> Option<Arc<OwnedLocks>> {
+        self.0.as_ref().filter(|held| held.state.lock().has_ended).map(|held| held.locker.begin())
     }
 
     /// Whether the transaction holds a lock in this mode or a stronger one.

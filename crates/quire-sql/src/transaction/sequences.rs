@@ -19,6 +19,7 @@ use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, Sequenc
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
+use crate::transaction::locks::OwnedLocks;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::sequence_blocks::{Blocks, Identity, identity};
 use crate::transaction::state::Transaction;
@@ -184,12 +185,22 @@ impl Scope {
 }
 
 impl ScopeCell {
+    /// The scope in which a sequence is locked. After the transaction's end the lock lasts as long as the second value.
+    fn locking_scope(&self) -> (Scope, Option<Arc<OwnedLocks>>) {
+        let scope = self.get();
+        match scope.locks.successor() {
+            Some(owned) => (Scope { locks: owned.0.clone(), ..scope }, Some(owned)),
+            None => (scope, None),
+        }
+    }
+
     /// `nextval`, so many times.
     pub(crate) async fn next_values(&self, id: TableId, count: usize) -> Result<Vec<i64>, SqlError> {
         if count == 0 {
             return Ok(vec![]);
         }
-        let (sequence, committed) = self.get().lock_sequence(id).await?;
+        let (scope, _locks) = self.locking_scope();
+        let (sequence, committed) = scope.lock_sequence(id).await?;
         let is_ordered = sequence.cache == 1 && self.settings().lock().in_force().ordered_sequences;
         let values = if committed && is_ordered {
             self.sequences()?.next_ordered(&sequence, count).await?
@@ -222,7 +233,8 @@ impl ScopeCell {
 
     /// `setval`.
     pub(crate) fn set_value(&self, id: TableId, value: i64, called: bool) -> Result<(), SqlError> {
-        let (sequence, committed) = task::wait(self.get().lock_sequence(id))?;
+        let (scope, _locks) = self.locking_scope();
+        let (sequence, committed) = task::wait(scope.lock_sequence(id))?;
         check_settable(&sequence, value)?;
         let position = SequencePosition { last: value, called };
         if committed {
