@@ -9,7 +9,7 @@ use quire_types::LockMode;
 
 use crate::SqlError;
 use crate::dml::table_change::ChangedRows;
-use crate::dml::table_writer::WriteTarget;
+use crate::dml::table_writer::{WriteTarget, same};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::key_locks::key_names;
@@ -92,11 +92,6 @@ impl StatementContext {
         }
         Ok(())
     }
-}
-
-/// Whether two columns have the same values.
-pub(super) fn same(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef) -> bool {
-    std::sync::Arc::ptr_eq(one, other) || one == other
 }
 
 impl Transaction {

@@ -309,7 +309,7 @@ impl StatementContext {
             (Some(row_by_row), _) => {
                 Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
             }
-            (None, Some(after)) => change.writer.push(after.clone()).await?,
+            (None, Some(after)) => change.writer.push_updated(&before, after.clone()).await?,
             (None, None) => {}
         }
         Ok(after.unwrap_or(before))

@@ -90,6 +90,8 @@ pub(crate) struct TableWriter {
     gone: RoaringTreemap,
     /// By unique key: its columns are not changed, so what was unique stays so.
     unchanged: Vec<bool>,
+    /// By unique key: a row has got a value that it did not have before. Only such keys are locked for insertion.
+    has_new_values: Vec<bool>,
     /// What foreign keys will have to look at.
     pub(crate) effects: KeyEffects,
     /// Whether keys are checked at the end, when all of `gone` is known. (index of the key, its values, sorted, segments before them)
@@ -114,6 +116,7 @@ impl TableWriter {
     pub(crate) fn new(target: Arc<WriteTarget>, write: PendingWrite) -> TableWriter {
         TableWriter {
             unchanged: vec![false; target.keys.len()],
+            has_new_values: vec![false; target.keys.len()],
             unchecked: vec![None; target.keys.len()],
             keys: target.keys.clone(),
             schema: target.table.arrow_schema(),
@@ -166,6 +169,19 @@ impl TableWriter {
 
     /// Takes rows in the table's schema. Waits while an earlier segment is being written.
     pub(crate) async fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
+        self.has_new_values.fill(true);
+        self.add(rows).await
+    }
+
+    /// Like [`TableWriter::push`], for the new versions of the rows `before`.
+    pub(crate) async fn push_updated(&mut self, before: &RecordBatch, rows: RecordBatch) -> Result<(), SqlError> {
+        for (key, has_new_values) in self.keys.iter().zip(&mut self.has_new_values) {
+            *has_new_values |= key.positions.iter().any(|position| !same(before.column(*position), rows.column(*position)));
+        }
+        self.add(rows).await
+    }
+
+    async fn add(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
         if rows.num_rows() == 0 {
             return Ok(());
         }
@@ -280,7 +296,8 @@ impl TableWriter {
     /// Locks those of the keys that are checked now, in one request. The keys of rows in segments are not locked.
     async fn lock_waiting_keys(&self) -> Result<(), SqlError> {
         let (table, scope) = (self.target.table.id, &self.target.scope);
-        let keys = || self.keys.iter().enumerate().filter(|(i, _)| !self.unchanged[*i] && self.unchecked[*i].is_none()).map(|(_, key)| key);
+        let is_locked = |i: usize| !self.unchanged[i] && self.has_new_values[i] && self.unchecked[i].is_none();
+        let keys = || self.keys.iter().enumerate().filter(|(i, _)| is_locked(*i)).map(|(_, key)| key);
         if !scope.locks_keys(table, keys().count() * self.waiting_rows, KEY_LOCKS_MAX) {
             return Ok(());
         }
@@ -410,6 +427,11 @@ impl TableWriter {
     fn is_temporary(&self) -> bool {
         self.target.table.schema == TEMP_SCHEMA
     }
+}
+
+/// Whether two columns have the same values.
+pub(super) fn same(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef) -> bool {
+    Arc::ptr_eq(one, other) || one == other
 }
 
 impl Drop for TableWriter {
