@@ -34,7 +34,7 @@ def difference(spec: Spec, ports: Sequence[int], out: pathlib.Path, seconds_max:
     output, diff = out / f"{spec.name}.out", out / f"{spec.name}.diff"
     diff.unlink(missing_ok=True)
     tester.run(spec, ports, output, seconds_max)
-    if found := spec.difference(output.read_text(errors="replace")):
+    if found := spec.difference(output):
         diff.write_text(found)
     return found
 

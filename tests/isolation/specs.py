@@ -1,7 +1,7 @@
 """The specs with their expected outputs, from Debian's source package, and the list of known differences."""
 
-import difflib
 import pathlib
+import subprocess
 from dataclasses import dataclass
 
 from clients.packages import Shelf
@@ -22,15 +22,20 @@ class Spec:
     def path(self) -> pathlib.Path:
         return self.folder / "specs" / f"{self.name}.spec"
 
-    def difference(self, output: str) -> str:
+    def difference(self, output: pathlib.Path) -> str:
         """The shortest diff to an expected file; empty if one is equal. As in pg_regress, NAME_0 to NAME_9 count too."""
         expected = self.folder / "expected"
         files = [expected / f"{self.name}.out", *sorted(expected.glob(f"{self.name}_[0-9].out"))]
-        lines = output.splitlines(keepends=True)
-        diffs = (
-            difflib.unified_diff(file.read_text().splitlines(keepends=True), lines, file.name, "output") for file in files
-        )
-        return min(("".join(diff) for diff in diffs), key=len)
+        return min((diff(file, output) for file in files), key=len)
+
+
+def diff(expected: pathlib.Path, output: pathlib.Path) -> str:
+    """Each hunk names its permutation. Python's difflib aligns outputs with so many equal lines badly."""
+    command = ["diff", "--unified", "--show-function-line=^starting permutation", str(expected), str(output)]
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    if done.returncode > 1:
+        raise Failed(done.stderr.strip())
+    return done.stdout
 
 
 def source(packages: pathlib.Path) -> pathlib.Path:
