@@ -47,7 +47,7 @@ impl StatementContext {
         further: &[FurtherAction],
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
-        self.alter_table_from(alter, further, false, transaction).await
+        Box::pin(self.alter_table_from(alter, further, false, transaction)).await
     }
 
     /// Likewise; `from_above` where a table above has been altered, whose part in this one is not its own to change.

@@ -341,7 +341,7 @@ impl StatementContext {
         locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
         // As in PostgreSQL, the columns that SET names decide the mode here, not their values.
         let is_set = |key: &UniqueKey| key.form.is_none() && key.positions.iter().any(|position| columns.set().contains(position));
-        let mode = if change.target().keys.iter().any(|key| is_set(key)) { LockMode::Delete } else { LockMode::Update };
+        let mode = if change.target().keys.iter().any(is_set) { LockMode::Delete } else { LockMode::Update };
         for batch in found {
             // As in PostgreSQL, also the rows that WHERE refuses are locked.
             let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
