@@ -15,7 +15,7 @@ const RECHECKS_MAX: usize = 8;
 impl Session {
     pub(crate) async fn commit(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
         if transaction.deferred.is_waiting() {
-            let checked = Box::pin(self.statement.check_deferred(None, &mut transaction)).await;
+            let checked = Box::pin(self.check_deferred(&mut transaction)).await;
             checked.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))?;
         }
         let said = std::mem::take(&mut transaction.said);
@@ -29,6 +29,26 @@ impl Session {
         };
         self.end_listening(listens, committed.is_ok());
         committed
+    }
+
+    /// Fires the deferred triggers and checks the deferred constraints. At READ COMMITTED that is a statement like any other: it has a new
+    /// snapshot, and is restarted if a lock asks for that.
+    pub(super) async fn check_deferred(&mut self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        if transaction.is_repeatable() {
+            return self.statement.check_deferred(None, transaction).await;
+        }
+        let (locks, notices) = (transaction.locks().clone(), self.statement.notices.len());
+        loop {
+            transaction.refresh(self.snapshot().await?)?;
+            self.statement.cell.set(transaction.scope());
+            locks.begin_attempt(true);
+            let before = transaction.clone();
+            match self.statement.check_deferred(None, transaction).await {
+                Err(error) if locks.is_restart(&error) => *transaction = before,
+                checked => return checked,
+            }
+            self.statement.notices.truncate(notices);
+        }
     }
 
     async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {

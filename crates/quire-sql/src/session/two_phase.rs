@@ -31,7 +31,7 @@ impl Session {
         let checked = match std::mem::replace(&mut self.block, Block::None) {
             Block::Open(mut transaction) => {
                 let checked = match transaction.deferred.is_waiting() {
-                    true => Box::pin(self.statement.check_deferred(None, &mut transaction)).await,
+                    true => Box::pin(self.check_deferred(&mut transaction)).await,
                     false => Ok(()),
                 };
                 self.block = Block::Open(transaction);

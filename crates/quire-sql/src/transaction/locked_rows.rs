@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use quire_types::{Commit, LockMode, Lsn, RowId, RowSet, RowsCheckedAt, TableDef, TableId, TableRead};
 
-/// Rows that a commit names with an LSN each, at 10 bytes a row. Further rows share the LSN of the first of them.
+/// Rows that a commit names with an LSN each, at 10 bytes a row. Further rows share the LSN of the last of them.
 const LISTED_MAX: usize = 1 << 18;
 
 /// Everything here has the mark of the savepoint after which it happened.
 #[derive(Default)]
 pub(super) struct LockedRows {
     listed: Vec<(u64, TableId, RowId, Lsn)>,
-    /// By table, for the rows that are not listed: the mark, the statement that locked the first of them, and the LSN at its end.
+    /// By table, for the rows that are not listed: the mark and the statement that locked the first of them, and the LSN of the last.
     others: BTreeMap<TableId, (u64, u64, Lsn)>,
     /// The rows of locking clauses by table, mark and whether the lock is shared, with the version of the table.
     clauses: BTreeMap<(TableId, u64, bool), (u64, RowSet)>,
@@ -42,15 +42,16 @@ impl LockedRows {
         !self.clauses.is_empty()
     }
 
-    pub(super) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) {
-        let id = table.id;
+    /// Whether an earlier lock now has the later LSN of this one. The log then cannot tell if the earlier lock was lost in between.
+    pub(super) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) -> bool {
+        let (id, is_shared) = (table.id, matches!(mode, LockMode::ForKeyShare | LockMode::ForShare));
         self.oldest = Some(self.oldest.map_or(found_at, |oldest| oldest.min(found_at)));
+        let mut has_moved = !is_shared && self.upgrade(id, rows, locked_at);
         if is_set || self.listed.len() + rows.len() > LISTED_MAX {
             // A statement might as well have reached all its rows at its end.
             let (_, statement, lsn) = self.others.entry(id).or_insert((mark, self.statement, locked_at));
-            if *statement == self.statement {
-                *lsn = locked_at;
-            }
+            has_moved |= *statement != self.statement && *lsn < locked_at;
+            *lsn = locked_at.max(*lsn);
         } else {
             // Of two locks on a row the earlier one counts.
             let clauses = self.clauses.range((id, 0, false)..=(id, u64::MAX, true));
@@ -58,9 +59,26 @@ impl LockedRows {
             self.listed.extend(new.map(|row| (mark, id, *row, locked_at)));
         }
         if !matches!(mode, LockMode::Update | LockMode::Delete) {
-            let is_shared = matches!(mode, LockMode::ForKeyShare | LockMode::ForShare);
             self.clauses.entry((id, mark, is_shared)).or_insert_with(|| (table.version, RowSet::default())).1.extend(rows.iter().copied());
         }
+        has_moved
+    }
+
+    /// Gives those of the rows that were locked FOR SHARE the LSN of a stronger lock, since others may have shared them until then. Whether
+    /// there are any.
+    fn upgrade(&mut self, table: TableId, rows: &[RowId], locked_at: Lsn) -> bool {
+        let shared = self.clauses.range((table, 0, false)..=(table, u64::MAX, true)).filter(|((.., is_shared), _)| *is_shared);
+        let upgraded: RowSet = shared.flat_map(|(_, (_, shared))| rows.iter().copied().filter(|row| shared.contains(*row))).collect();
+        let listed = self.listed.iter_mut().rev().filter(|(_, of, row, _)| *of == table && upgraded.contains(*row));
+        let mut moved = 0;
+        for (.., lsn) in listed.take(upgraded.len() as usize) {
+            (*lsn, moved) = (locked_at.max(*lsn), moved + 1);
+        }
+        // The rest were locked by a bitmap.
+        if let Some((.., lsn)) = self.others.get_mut(&table).filter(|_| moved < upgraded.len()) {
+            *lsn = locked_at.max(*lsn);
+        }
+        !upgraded.is_empty()
     }
 
     pub(super) fn forget_since(&mut self, mark: u64) {

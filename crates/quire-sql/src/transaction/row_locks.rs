@@ -255,8 +255,9 @@ impl Scope {
         }
         let (found_at, mark) = (self.view.lsn, self.locks.mark());
         let locked_at = self.locks.newest(found_at).map_or(found_at, |newest| newest.lsn);
-        if let (Some(mut state), Some(table)) = (self.locks.state(), self.view.catalog.tables.get(&table)) {
-            state.rows.add(Locked { table, rows, mode, is_set, mark, found_at, locked_at });
+        let Some(table) = self.view.catalog.tables.get(&table) else { return };
+        if self.locks.state().is_some_and(|mut state| state.rows.add(Locked { table, rows, mode, is_set, mark, found_at, locked_at })) {
+            self.locks.need_at_commit();
         }
     }
 }
