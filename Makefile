@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -201,6 +201,9 @@ bench-commits: setup release ## only commits
 
 bench-pgbench: setup-tests release ## pgbench (SCALE=10, DURATION=10, ROUNDS=1) in turn on PostgreSQL with two synchronous standbys and on Quire
 	@scripts/bench.sh $(BIN) pgbench
+
+bench-versions: setup-tests release ## pgbench in turn on the program FROM=PATH and on this one
+	@scripts/bench.sh $(BIN) versions --before $(abspath $(FROM))
 
 # --- tidy up --------------------------------------------------------------------------------------------------------
 
