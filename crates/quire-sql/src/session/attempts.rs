@@ -8,6 +8,7 @@ use quire_types::{LockMode, LockName, Lsn};
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::named_rows::NamedRows;
+use crate::dml::prepared_point::Ready;
 use crate::dml::response::Response;
 use crate::dml::triggers::has_triggers;
 use crate::session::connection::Session;
@@ -53,16 +54,18 @@ impl Session {
         let (mut restarts, mut escalated) = (0, vec![]);
         // Functions that only read run beside the statement that calls them, and share its locks.
         let is_alone = transaction.may_restart || !transaction.read_only;
+        let may_restart = transaction.may_restart;
+        let only_reads = matches!(job, Job::Ready { prepared, .. } if prepared.ready.as_ref().is_some_and(Ready::reads_one_row));
         loop {
-            let before = transaction.may_restart.then(|| transaction.clone());
+            let before = (may_restart && !only_reads).then(|| Box::new(transaction.clone()));
             if is_alone {
                 locks.begin_attempt(restarts == 0 && !transaction.is_within_statement);
             }
             self.statement.cell.set(transaction.scope());
-            match (self.step(job.clone(), transaction).await, before) {
-                (Err(error), Some(before)) if locks.is_restart(&error) => *transaction = before,
-                (done, _) if !is_alone => return done,
-                (done, _) => {
+            match self.step(job.clone(), transaction).await {
+                Err(error) if may_restart && locks.is_restart(&error) => before.into_iter().for_each(|before| *transaction = *before),
+                done if !is_alone => return done,
+                done => {
                     locks.begin_attempt(false);
                     locks.release(escalated);
                     return done.inspect(|_| locks.end_statement());
