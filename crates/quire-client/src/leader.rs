@@ -71,6 +71,8 @@ pub(crate) enum FailedKind {
 
 impl Leader {
     pub(crate) fn new(nodes: Arc<Nodes>) -> Leader {
+        // A node that has never had to repeat a call shows a zero.
+        metrics::counter!("quire_client_leader_retries_total").increment(0);
         let belief = Belief { node: nodes.configured().first().cloned(), next: 1, other: None, term: 0 };
         Leader { nodes, believed: Mutex::new(belief) }
     }
