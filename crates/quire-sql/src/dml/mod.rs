@@ -12,6 +12,7 @@ pub(crate) mod copy_format;
 pub(crate) mod copy_in;
 pub(crate) mod copy_statement;
 pub(crate) mod deferred_constraints;
+mod direct_changes;
 mod drawn_numbers;
 mod error_values;
 pub(crate) mod exclusions;

@@ -17,10 +17,10 @@ use datafusion::sql::sqlparser::ast::{
     Update, Value,
 };
 use futures::stream;
-use quire_client::View;
+use quire_client::{IfLocked, View};
 use quire_functions::functions::{canonical_array, cast_scalar, is_exact};
 use quire_scan::row_id_field;
-use quire_types::{Catalog, ColumnDef, ConstraintDef, ConstraintKind, Deferrable, Generated, Isolation, SqlType, TableDef};
+use quire_types::{Catalog, ColumnDef, ConstraintDef, ConstraintKind, Deferrable, Generated, Isolation, LockMode, SqlType, TableDef};
 use quire_walk::visit_expressions;
 
 use crate::SqlError;
@@ -28,6 +28,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, ParamValue, WireType};
 use crate::base::settings::Planning;
+use crate::dml::direct_changes::are_unconstrained;
 use crate::dml::drawn_numbers;
 use crate::dml::named_rows::NamedRows;
 use crate::dml::point_statements::{NamedKey, RowsByKey, compared, literal, plain_columns, plain_select, plain_values};
@@ -42,8 +43,9 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::ast::is_default;
 use crate::table::lookup::Found;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::row_locks::{FoundRows, row_key};
 use crate::transaction::state::Transaction;
-use crate::values::Home;
+use crate::values::{Home, coerce};
 
 /// Rows of the transaction's own that are gone through to spare a snapshot.
 const OWN_ROWS_MAX: usize = 1024;
@@ -54,6 +56,8 @@ pub(crate) struct Ready {
     planning: Arc<Planning>,
     table: Arc<TableDef>,
     what: What,
+    /// It writes one row, and only [unconstrained](are_unconstrained) columns of it.
+    is_unconstrained: bool,
 }
 
 enum What {
@@ -107,7 +111,7 @@ impl Ready {
                 let selected = plain_columns(&parts.items, &table, &alias)?;
                 let rows = Rows::of(&parts.selection, &table, &alias, parameters)?;
                 let what = What::Select { rows, columns: selected, output: columns?.clone() };
-                Some(Ready { planning: session.in_force().planning.clone(), table, what })
+                Some(Ready::new(session, table, what))
             }
             Statement::Update(update) => Ready::of_update(session, update, parameters),
             Statement::Delete(delete) => {
@@ -116,11 +120,22 @@ impl Ready {
                 let [from] = from.as_slice() else { return None };
                 let (table, alias) = session.changed(from)?;
                 let rows = Rows::of(selection, &table, &alias, parameters)?;
-                Some(Ready { planning: session.in_force().planning.clone(), table, what: What::Delete { rows } })
+                Some(Ready::new(session, table, What::Delete { rows }))
             }
             Statement::Insert(insert) => Ready::of_insert(session, insert, parameters),
             _ => None,
         }
+    }
+
+    fn new(session: &StatementContext, table: Arc<TableDef>, what: What) -> Ready {
+        let mut ready = Ready { planning: session.in_force().planning.clone(), table, what, is_unconstrained: false };
+        let table = &ready.table;
+        ready.is_unconstrained = match &ready.what {
+            What::Update { rows, set, .. } => row_key(table) == Some(rows.key.ordinal) && are_unconstrained(table, set),
+            What::Insert { .. } => ready.inserts_values() && are_unconstrained(table, &(0..table.columns.len()).collect::<Vec<_>>()),
+            What::Select { .. } | What::Delete { .. } => false,
+        };
+        ready
     }
 
     fn of_update(session: &StatementContext, update: &Update, parameters: &[WireType]) -> Option<Ready> {
@@ -137,7 +152,7 @@ impl Ready {
         let df_schema = DFSchema::try_from(schema.as_ref().clone()).ok()?;
         let exprs = exprs.iter().map(|expr| session.physical(over_parameters(expr, &alias)?, &df_schema).ok());
         let values = Values::over(schema, table.columns.len(), exprs.collect::<Option<_>>()?).ok()?;
-        Some(Ready { planning: session.in_force().planning.clone(), table, what: What::Update { rows, set, values } })
+        Some(Ready::new(session, table, What::Update { rows, set, values }))
     }
 
     fn of_insert(session: &StatementContext, insert: &Insert, parameters: &[WireType]) -> Option<Ready> {
@@ -164,7 +179,7 @@ impl Ready {
             expr => Place::of(expr, table.columns[target].ty, parameters),
         });
         let places = places.collect::<Option<_>>()?;
-        Some(Ready { planning: session.in_force().planning.clone(), table, what: What::Insert { targets, places } })
+        Some(Ready::new(session, table, What::Insert { targets, places }))
     }
 }
 
@@ -431,6 +446,12 @@ impl StatementContext {
             return Ok(None);
         };
         let What::Select { rows, columns, output } = &ready.what else {
+            if ready.is_unconstrained
+                && !has_triggers(&table, transaction.catalog())
+                && let Some(response) = Box::pin(self.change_directly(&table, &ready.what, parameters, transaction)).await?
+            {
+                return Ok(Some(response));
+            }
             return Box::pin(self.change_ready(table, &ready.what, parameters, transaction)).await;
         };
         let Some(wanted) = rows.named(parameters) else { return Ok(None) };
@@ -440,6 +461,54 @@ impl StatementContext {
             None => Arc::new(table.arrow_schema().project(columns).map_err(arrow_error)?),
         };
         Ok(Some(self.found_response(found, schema, output.clone())))
+    }
+
+    /// Whether the statement changes its transaction only after its last wait for a lock, so that a restart has nothing to undo.
+    pub(crate) fn waits_before_writing(&self, ready: &Ready) -> bool {
+        let is_plain =
+            |table: Arc<TableDef>| table.stands_alone() && !table.row_security.enabled && !has_triggers(&table, &self.cell.catalog());
+        ready.reads_one_row() || ready.is_unconstrained && self.still_meant(ready).is_some_and(is_plain)
+    }
+
+    /// See [`direct_changes`](crate::dml::direct_changes). `None` leaves the statement to the table's writer.
+    async fn change_directly(
+        &self,
+        table: &Arc<TableDef>,
+        what: &What,
+        parameters: &[ParamValue],
+        transaction: &mut Transaction,
+    ) -> Result<Option<Response>, SqlError> {
+        let (tag, is_written) = match what {
+            What::Update { rows, set, values } => {
+                let Some(wanted) = rows.named(parameters) else { return Ok(None) };
+                self.check_direct("UPDATE", table, transaction)?;
+                let all: Vec<usize> = (0..table.columns.len()).collect();
+                let found = self.find_rows(table, &wanted, &all).await?;
+                let [Found { ids, rows: old }] = found.as_slice() else {
+                    return Ok(found.is_empty().then(|| Response::Complete("UPDATE 0".into())));
+                };
+                let [id] = **ids else { return Ok(None) };
+                let new = values.of(old, parameters)?;
+                transaction.check_visible(table.id, ids)?;
+                if let Some(scope) = Some(self.cell.get()).filter(|scope| scope.is_shared(table.id)) {
+                    let found = FoundRows { table, ids, keys: Some((&wanted.key, wanted.wanted)) };
+                    scope.lock_rows(&found, LockMode::Update, IfLocked::Wait, &self.engine.source).await?;
+                }
+                let (mut columns, home) = (old.columns().to_vec(), self.statement_home());
+                for ((&position, value), field) in set.iter().zip(new).zip(&values.found.fields()[1 + all.len()..]) {
+                    columns[position] = coerce(value, field, &table.columns[position], &table.name, &home)?;
+                }
+                ("UPDATE 1", self.write_directly("UPDATE", table, (Some(id), columns), transaction)?)
+            }
+            What::Insert { targets, places } => {
+                let Some(row) = self.ready_row(table, targets, places, parameters)? else { return Ok(None) };
+                let (_, columns, _) = self.complete(table, targets, &row).await?.into_parts();
+                self.check_direct("INSERT", table, transaction)?;
+                ("INSERT 0 1", self.write_directly("INSERT", table, (None, columns), transaction)?)
+            }
+            What::Select { .. } | What::Delete { .. } => return Ok(None),
+        };
+        Ok(is_written.then(|| Response::Complete(tag.into())))
     }
 
     async fn change_ready(
@@ -496,11 +565,10 @@ impl StatementContext {
 
     /// The table of a prepared statement, when its name would find it again, as it was.
     pub(crate) fn still_meant(&self, ready: &Ready) -> Option<Arc<TableDef>> {
-        let scope = self.cell.get();
-        let catalog = &scope.catalog;
+        let (catalog, is_certified) = self.cell.with(|scope| (scope.catalog.clone(), scope.reads.is_some()));
         let table = catalog.tables.get(&ready.table.id).filter(|table| table.version == ready.table.version)?;
         // What a plan reads is certified.
-        if scope.reads.is_some() || self.in_force().planning != ready.planning {
+        if is_certified || self.settings.lock().in_force().planning != ready.planning {
             return None;
         }
         let temporary = catalog.schemas.get(&TEMP_SCHEMA).into_iter();
@@ -561,16 +629,20 @@ impl Values {
 
     /// As the query of an UPDATE would give it.
     fn beside(&self, found: Found, parameters: &[ParamValue]) -> Result<RecordBatch, SqlError> {
-        let rows = found.rows.num_rows();
         let mut columns: Vec<ArrayRef> = vec![Arc::new(Int64Array::from_iter_values(found.ids.into_iter().map(|id| id as i64)))];
         columns.extend(found.rows.columns().iter().cloned());
-        if !self.exprs.is_empty() {
-            let given = self.given(&found.rows, parameters)?;
-            for expr in &self.exprs {
-                columns.push(expr.evaluate(&given).and_then(|v| v.into_array(rows)).map_err(datafusion_error)?);
-            }
-        }
+        columns.extend(self.of(&found.rows, parameters)?);
         RecordBatch::try_new(self.found.clone(), columns).map_err(arrow_error)
+    }
+
+    /// The value of each expression for these rows.
+    fn of(&self, rows: &RecordBatch, parameters: &[ParamValue]) -> Result<Vec<ArrayRef>, SqlError> {
+        if self.exprs.is_empty() {
+            return Ok(vec![]);
+        }
+        let given = self.given(rows, parameters)?;
+        let value = |expr: &Arc<dyn PhysicalExpr>| expr.evaluate(&given)?.into_array(rows.num_rows());
+        self.exprs.iter().map(value).collect::<Result<_, _>>().map_err(datafusion_error)
     }
 
     /// What the expressions are over: rows, and the parameters for each of them.

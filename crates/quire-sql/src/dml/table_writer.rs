@@ -32,8 +32,8 @@ use crate::{SqlError, values};
 
 /// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
 /// Beyond this size they count against the memory limit, and a statement of more than [`PILED_STATEMENT_BYTES_MAX`] uploads its own rows.
-const PILED_BYTES_MAX: usize = 64 << 20;
-const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
+pub(super) const PILED_BYTES_MAX: usize = 64 << 20;
+pub(super) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
 /// The size of a batch that stays in memory. A DELETE or an UPDATE of one row copies its batch, and a check of keys visits each batch.
 const BATCH_ROWS_MAX: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 16 << 20;

@@ -8,7 +8,6 @@ use quire_types::{LockMode, LockName, Lsn};
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::named_rows::NamedRows;
-use crate::dml::prepared_point::Ready;
 use crate::dml::response::Response;
 use crate::dml::triggers::has_triggers;
 use crate::session::connection::Session;
@@ -55,13 +54,14 @@ impl Session {
         // Functions that only read run beside the statement that calls them, and share its locks.
         let is_alone = transaction.may_restart || !transaction.read_only;
         let may_restart = transaction.may_restart;
-        let only_reads = matches!(job, Job::Ready { prepared, .. } if prepared.ready.as_ref().is_some_and(Ready::reads_one_row));
         loop {
-            let before = (may_restart && !only_reads).then(|| Box::new(transaction.clone()));
+            self.statement.cell.set(transaction.scope());
+            let has_nothing_to_undo = |ready| self.statement.waits_before_writing(ready);
+            let needs_copy = may_restart && !matches!(job, Job::Ready { prepared, .. } if prepared.ready.iter().any(has_nothing_to_undo));
+            let before = needs_copy.then(|| Box::new(transaction.clone()));
             if is_alone {
                 locks.begin_attempt(restarts == 0 && !transaction.is_within_statement);
             }
-            self.statement.cell.set(transaction.scope());
             match self.step(job.clone(), transaction).await {
                 Err(error) if may_restart && locks.is_restart(&error) => before.into_iter().for_each(|before| *transaction = *before),
                 done if !is_alone => return done,

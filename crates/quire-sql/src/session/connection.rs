@@ -258,6 +258,9 @@ impl Session {
             if prepared.ready.is_some() {
                 return self.run_job(Job::Ready { prepared: prepared.clone(), parameters }, source).await;
             }
+            if let Some(control) = self.plain_control(&prepared.statement) {
+                return self.run_work(source, |session| session.control(control)).await;
+            }
             let job = match &prepared.statement.command {
                 Command::Pg(statement) => match statement.as_ref() {
                     PgStatement::Routine(RoutineStatement::Call { call }) => {
@@ -277,6 +280,9 @@ impl Session {
 
     /// `prepare` and `execute` in one, for the simple protocol.
     pub fn run(&mut self, statement: Parsed) -> BoxFuture<'_, Result<Response, SqlError>> {
+        if let Some(control) = self.plain_control(&statement) {
+            return async move { self.run_work(statement.source, |session| session.control(control)).await }.boxed();
+        }
         let job = match statement.command {
             Command::Sql(sql) => Job::Statement(sql),
             Command::Pg(statement) => Job::Pg(statement),
@@ -284,20 +290,27 @@ impl Session {
         async move { self.run_job(job, statement.source).await }.boxed()
     }
 
-    async fn run_job(&mut self, job: Job, source: SourceText) -> Result<Response, SqlError> {
+    fn run_job(&mut self, job: Job, source: SourceText) -> impl Future<Output = Result<Response, SqlError>> {
+        self.run_work(source, |session| match job {
+            job if session.advisory_locks.are_held() => session.guarded_by_locks(job).boxed(),
+            Job::Statement(statement) => session.dispatch(*statement),
+            Job::Pg(statement) => session.dispatch_pg(statement),
+            Job::Ready { .. } => session.in_transaction(job),
+        })
+    }
+
+    /// Does a statement's work within its time, and shows it to others.
+    async fn run_work(
+        &mut self,
+        source: SourceText,
+        work: impl FnOnce(&mut Session) -> BoxFuture<'_, Result<Response, SqlError>>,
+    ) -> Result<Response, SqlError> {
         self.statement.work = Running::default();
         self.source = source;
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));
         let lifetime = self.lifetime();
-        let has_locks = self.advisory_locks.are_held();
-        let work = match job {
-            job if has_locks => self.guarded_by_locks(job).boxed(),
-            Job::Statement(statement) => self.dispatch(*statement),
-            Job::Pg(statement) => self.dispatch_pg(statement),
-            Job::Ready { .. } => self.in_transaction(job),
-        };
-        let ended = lifetime.run(work).await;
+        let ended = lifetime.run(work(self)).await;
         // A session that waits for its client does not keep a text.
         let source = std::mem::take(&mut self.source);
         match ended {

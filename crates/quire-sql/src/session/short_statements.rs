@@ -21,6 +21,7 @@ use crate::names::sequence_defaults::default_sequence;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
 use crate::session::transaction_block::Block;
+use crate::session::transaction_control::Control;
 use crate::syntax::ast::is_default;
 use crate::syntax::parse::Parsed;
 use crate::syntax::short_texts::is_short;
@@ -53,6 +54,11 @@ impl Session {
 
     /// Whether a prepared statement is one of these, with such parameters.
     pub fn runs_briefly(&self, prepared: &Prepared, parameters: &[ParamValue]) -> bool {
+        match self.plain_control(&prepared.statement) {
+            Some(Control::Begin) => return true,
+            Some(Control::Commit) => return self.ends_briefly(),
+            None => {}
+        }
         let bytes: usize = parameters.iter().map(|value| value.get_buffer_memory_size()).sum();
         let ready = prepared.ready.as_ref();
         let is_as_prepared = || ready.is_some_and(|ready| self.statement.still_meant(ready).is_some()) && self.ends_briefly();

@@ -13,10 +13,35 @@ use crate::dml::response::Response;
 use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
 use crate::session::transaction_block::{Block, Shared};
+use crate::syntax::parse::Parsed;
 use crate::syntax::respelled::is_deferrable;
 use crate::transaction::state::Transaction;
 
+/// A BEGIN without modes, or a COMMIT without a chain. These two run without a copy of their syntax tree, which is several KiB.
+#[derive(Clone, Copy)]
+pub(super) enum Control {
+    Begin,
+    Commit,
+}
+
 impl Session {
+    /// The statement as a [`Control`], if the session has nothing to check before it.
+    pub(super) fn plain_control(&self, statement: &Parsed) -> Option<Control> {
+        let control = match statement.command.sql()? {
+            Statement::StartTransaction { modes, begin: true, .. } if modes.is_empty() => Control::Begin,
+            Statement::Commit { chain: false, .. } => Control::Commit,
+            _ => return None,
+        };
+        (!matches!(self.block, Block::Failed) && !self.advisory_locks.are_held()).then_some(control)
+    }
+
+    pub(super) fn control(&mut self, control: Control) -> BoxFuture<'_, Result<Response, SqlError>> {
+        match control {
+            Control::Begin => self.begin(&[], "BEGIN").boxed(),
+            Control::Commit => self.end(true, false).boxed(),
+        }
+    }
+
     /// From here on statements share a transaction, unless they are in a block or say otherwise.
     pub fn begin_implicit(&mut self, shared: Shared) {
         self.shared = Some(shared);

@@ -99,7 +99,10 @@ impl Lookup<'_> {
     }
 
     fn add_taken(&self, found: &mut Vec<Found>, ids: Vec<u64>, taken: Vec<ArrayRef>) -> Result<(), SqlError> {
-        let schema = Arc::new(self.table.arrow_schema().project(self.columns).map_err(arrow_error)?);
+        let mut schema = self.table.arrow_schema();
+        if !self.columns.iter().copied().eq(0..schema.fields().len()) {
+            schema = Arc::new(schema.project(self.columns).map_err(arrow_error)?);
+        }
         let taken = unpacked(taken, schema.fields().iter().map(|field| field.data_type()))?;
         let options = RecordBatchOptions::new().with_row_count(Some(ids.len()));
         found.push(Found { rows: RecordBatch::try_new_with_options(schema, taken, &options).map_err(arrow_error)?, ids });

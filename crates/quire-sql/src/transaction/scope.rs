@@ -277,6 +277,11 @@ impl ScopeCell {
         self.scope.read().clone()
     }
 
+    /// Looks at the scope without a copy of it.
+    pub(crate) fn with<T>(&self, look: impl FnOnce(&Scope) -> T) -> T {
+        look(&self.scope.read())
+    }
+
     /// Definitions, the transaction's own included.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.scope.read().catalog.clone()
