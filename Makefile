@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo upgrade sim random-queries clients applications applications-slice isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -56,6 +56,9 @@ demo: setup release ## build, start a cluster, load TPC-H (SCALE=1 is about 1 GB
 
 cluster-demo: setup release ## the same with a process per node (3 storage, 2 compute) and an S3 server
 	@PYTHONDONTWRITEBYTECODE=1 python3 benches/demo.py --processes $(BIN)
+
+elastic-demo: setup-tests release ## a load through the proxy while compute goes from 1 node to 3, 1, 0 and 1, and a plot of it; SECONDS=10 for each phase
+	@scripts/elastic.sh $(BIN) elastic.demo $(if $(SECONDS),--seconds $(SECONDS))
 
 dev: setup release ## run a cluster in one process on quire-data/ until Ctrl-C; ARGS= passes flags to `quire dev`
 	@$(BIN) dev $(ARGS)
@@ -111,6 +114,13 @@ contention: setup-tests release ## contended loads over three compute nodes, wit
 # Of what was built last. The part `faults` is left out, because it is timed.
 contention-slice:
 	@$(TIMED) loads scripts/contention.sh $(BIN) --only pgbench sysbench tpcc queue migrations copy large --seconds 2 --rows 200000 --scale 0.02
+
+elastic: setup-tests release ## compute nodes come, go and are killed behind the proxy; wake, admission, the proxy's cost; ONLY='moves kill' chooses parts, SCALE=1 and ROUNDS=5 their sizes
+	@scripts/elastic.sh $(BIN) elastic $(if $(SECONDS),--seconds $(SECONDS))
+
+# Of what was built last. The other parts are timed.
+elastic-slice:
+	@$(TIMED) elastic scripts/elastic.sh $(BIN) elastic --only moves kill --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1
 
 sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 or 1..500; unless set, new ones for SECONDS=60
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
