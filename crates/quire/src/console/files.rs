@@ -1,0 +1,22 @@
+//! The pages of the console, compiled into the program.
+
+/// Each file's name under `/console/`, and its text.
+pub(super) const FILES: &[(&str, &str)] = &[
+    ("index.html", include_str!("files/index.html")),
+    ("style.css", include_str!("files/style.css")),
+    ("icon.svg", include_str!("files/icon.svg")),
+    ("main.js", include_str!("files/main.js")),
+    ("api.js", include_str!("files/api.js")),
+    ("dom.js", include_str!("files/dom.js")),
+    ("format.js", include_str!("files/format.js")),
+    ("parts.js", include_str!("files/parts.js")),
+    ("grid.js", include_str!("files/grid.js")),
+    ("plot.js", include_str!("files/plot.js")),
+    ("login.js", include_str!("files/login.js")),
+    ("cluster.js", include_str!("files/cluster.js")),
+    ("activity.js", include_str!("files/activity.js")),
+    ("statements.js", include_str!("files/statements.js")),
+    ("profiles.js", include_str!("files/profiles.js")),
+    ("sql.js", include_str!("files/sql.js")),
+    ("tables.js", include_str!("files/tables.js")),
+];

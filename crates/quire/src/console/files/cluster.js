@@ -1,0 +1,197 @@
+// The cluster: its nodes now, and its load over the last hour.
+
+import { problemOf, view } from './api.js'
+import { h } from './dom.js'
+import { bytes, counted, duration, hitShare, instant, moment, percent, rough, sum, UNKNOWN } from './format.js'
+import { Grid, numbers } from './grid.js'
+import { alert, badge, card, choice, empty, heading, meter, tiles } from './parts.js'
+import { drawPlot, Timeline } from './plot.js'
+
+/** @typedef {import('./api.js').Row} Row */
+/** @typedef {import('./grid.js').Column} Column */
+
+/** `quire_load` has a row for each group this often. */
+const SAMPLE_MS = 5000
+/** About a point for every second pixel; longer spans put several samples into one. */
+const POINTS_MAX = 120
+/** A young cluster's plots show this much, however little there is. */
+const SPAN_MS_MIN = 60_000
+
+/** @type {[number, string][]} */
+const SPANS = [[300_000, '5 min'], [900_000, '15 min'], [3_600_000, '1 hour']]
+
+/** @type {Column} */
+const NAME = { title: 'Node', by: 'name', cell: (row) => h('b', { title: row.address }, row.name) }
+/** @type {Column} */
+const STATE = { title: 'State', by: 'state', cell: (row) => badge(row.state, row.state === 'ready' ? 'good' : 'warning') }
+/** @type {Column[]} */
+const ORIGIN = [{ title: 'Version', by: 'version' }, { title: 'Started', by: 'started', cell: (row) => moment(row.started) }]
+
+/** @type {Column[]} */
+const COMPUTE = [
+  { title: 'Group', by: 'node_group' },
+  NAME,
+  STATE,
+  numbers('Sessions', 'sessions'),
+  numbers('Running', 'running'),
+  numbers('Queued', 'queued'),
+  {
+    ...numbers('Memory', 'memory_bytes'),
+    cell: (row) => meter(`${bytes(row.memory_bytes)} of ${bytes(row.memory_limit_bytes)}`, Number(row.memory_bytes) / Number(row.memory_limit_bytes)),
+  },
+  { title: 'Cache hits', kind: 'number', cell: (row) => percent(hitShare([row])) },
+  numbers('Processors', 'processors'),
+  ...ORIGIN,
+]
+
+/** @type {Column[]} */
+const PROXIES = [NAME, STATE, numbers('Sessions', 'sessions'), ...ORIGIN]
+
+/** @type {Column[]} */
+const STORAGE = [
+  { title: 'Node', by: 'node_id', cell: (row) => h('b', {}, row.node_id) },
+  { title: 'Address', by: 'address' },
+  { title: 'Role', by: 'role', cell: (row) => badge(row.role, row.role === 'leader' ? 'busy' : 'plain') },
+  { title: 'State', by: 'is_up', cell: (row) => (row.is_up === 't' ? badge('up', 'good') : badge('down', 'bad')) },
+  numbers('Entries behind', 'entries_behind'),
+  { title: 'Version', by: 'version' },
+]
+
+/**
+ * Sorts samples into evenly spaced points that end with the latest. The server's clock decides, never the browser's.
+ * @param {Row[]} load at least one row
+ * @param {number} spanMs
+ */
+function points(load, spanMs) {
+  const instants = load.map((row) => instant(row.at))
+  const last = Math.max(...instants)
+  const shownMs = Math.min(spanMs, Math.max(last - Math.min(...instants), SPAN_MS_MIN))
+  const stepMs = Math.ceil(shownMs / SAMPLE_MS / POINTS_MAX) * SAMPLE_MS
+  const steps = Math.round(shownMs / stepMs)
+  const times = Array.from({ length: steps + 1 }, (_, index) => last - (steps - index) * stepMs)
+  /** @type {Row[][]} */
+  const samples = times.map(() => [])
+  load.forEach((row, index) => samples[steps - Math.floor((last - instants[index] + SAMPLE_MS / 2) / stepMs)]?.push(row))
+  return { times, samples }
+}
+
+/**
+ * The sum over groups of a column's mean in each.
+ * @param {Row[]} rows
+ * @param {string} column
+ */
+function level(rows, column) {
+  const groups = [...new Set(rows.map((row) => row.node_group))].map((group) => rows.filter((row) => row.node_group === group))
+  return groups.reduce((total, own) => total + sum(own, column) / own.length, 0)
+}
+
+/**
+ * @param {Row[][]} samples the rows of each point
+ * @returns {import('./plot.js').Plot[]}
+ */
+function plots(samples) {
+  /** @param {(rows: Row[]) => number} value */
+  const over = (value) => samples.map((rows) => (rows.length ? value(rows) : NaN))
+  /** @param {string} column */
+  const levels = (column) => over((rows) => level(rows, column))
+  /** @param {string} column */
+  const rates = (column) => levels(column).map((value) => value / (SAMPLE_MS / 1000))
+  const meanMs = over((rows) => sum(rows, 'statement_ms') / sum(rows, 'statements'))
+  /** @type {import('./plot.js').Line[]} */
+  const queue = [{ name: 'running', values: levels('running') }, { name: 'queued', values: levels('queued'), tone: 'warning' }]
+  return [
+    { title: 'Statements', format: rough, lines: [{ name: 'a second', values: rates('statements') }] },
+    { title: 'Time of a statement', format: duration, lines: [{ name: 'on average', values: meanMs }] },
+    { title: 'Large queries', format: rough, scale: 'count', lines: queue },
+    { title: 'Compute nodes', format: rough, scale: 'count', lines: [{ name: '', values: levels('nodes') }] },
+    { title: 'Errors', format: rough, lines: [{ name: 'a second', values: rates('errors'), tone: 'bad' }] },
+    { title: 'Sessions', format: rough, scale: 'count', lines: [{ name: '', values: levels('sessions') }] },
+    { title: 'Memory', format: bytes, scale: 'bytes', lines: [{ name: '', values: levels('memory_bytes') }] },
+    { title: 'Cache hits', format: percent, scale: 'share', lines: [{ name: 'of pages', values: over(hitShare) }] },
+  ]
+}
+
+/**
+ * @param {Row[]} compute
+ * @param {Row[]} storage
+ */
+function drawSummary(compute, storage) {
+  const leader = storage.find((node) => node.role === 'leader')
+  const up = storage.filter((node) => node.is_up === 't').length
+  const groups = new Set(compute.map((node) => node.node_group)).size
+  return tiles(
+    {
+      label: 'Compute',
+      value: counted(compute.length, 'node'),
+      note: compute.length ? `${counted(groups, 'group')}, ${counted(sum(compute, 'processors'), 'processor')}` : 'scaled to zero',
+    },
+    {
+      label: 'Storage',
+      value: storage.length ? `${up} of ${storage.length} up` : UNKNOWN,
+      note: leader ? `node ${leader.node_id} leads` : 'no leader is known',
+      tone: !leader ? 'bad' : up < storage.length ? 'warning' : undefined,
+    },
+    { label: 'Archive lag', value: duration(leader?.archive_lag_ms), note: 'until a commit is in the object store' },
+    { label: 'Object store', value: bytes(leader?.object_bytes), note: 'in use' },
+  )
+}
+
+/**
+ * Each view fails alone: the compute nodes are worth seeing also while storage has no leader.
+ * @param {string} name
+ */
+function attempt(name) {
+  return view(name).then(
+    (rows) => ({ rows, error: null }),
+    (/** @type {unknown} */ error) => ({ rows: /** @type {Row[]} */ ([]), error }),
+  )
+}
+
+/** @returns {import('./parts.js').Page} */
+export function cluster() {
+  const timeline = new Timeline()
+  const computeGrid = new Grid({ key: ['name'], sortBy: 'node_group' })
+  const storageGrid = new Grid({ key: ['node_id'], sortBy: 'node_id' })
+  const proxyGrid = new Grid({ key: ['name'], sortBy: 'name' })
+  let spanMs = 3_600_000
+  let group = ''
+
+  /** @param {Row[]} load */
+  function drawHeading(load) {
+    const groups = [...new Set([group, ...load.map((row) => row.node_group ?? '')])].filter(Boolean).sort()
+    const options = ['', ...groups].map((name) => /** @type {[string, string]} */ ([name, name || 'All groups']))
+    const groupChoice = (groups.length > 1 || group !== '') && choice('Group', options, group, (chosen) => (group = chosen))
+    return heading('Cluster', 'Nodes and their load.', groupChoice, choice('Span', SPANS, spanMs, (chosen) => (spanMs = chosen)))
+  }
+
+  /** @param {Row[]} load */
+  function drawLoad(load) {
+    if (load.length === 0) return card('Load', empty('No samples yet', 'One is taken every five seconds.'))
+    const { times, samples } = points(load, spanMs)
+    timeline.times = times
+    const chosen = samples.map((rows) => rows.filter((row) => !group || row.node_group === group))
+    return h('div', { class: 'plots' }, plots(chosen).map((plot) => drawPlot(plot, timeline)))
+  }
+
+  async function load() {
+    const [nodes, storage, history] = await Promise.all(['nodes', 'storage', 'load'].map(attempt))
+    if (nodes.error) throw nodes.error
+    const compute = nodes.rows.filter((node) => node.kind === 'compute')
+    const proxies = nodes.rows.filter((node) => node.kind === 'proxy')
+    const asleep = empty('No compute node runs', 'A proxy wakes a group at its next statement. Looking at this page wakes nothing.')
+    return () => [
+      drawHeading(history.rows),
+      drawSummary(compute, storage.rows),
+      history.error ? card('Load', alert(problemOf(history.error))) : drawLoad(history.rows),
+      card('Compute nodes', computeGrid.draw(COMPUTE, compute, asleep)),
+      h(
+        'div',
+        { class: 'beside' },
+        card('Storage nodes', storage.error ? alert(problemOf(storage.error)) : storageGrid.draw(STORAGE, storage.rows, empty('None is known'))),
+        proxies.length > 0 && card('Proxies', proxyGrid.draw(PROXIES, proxies, null)),
+      ),
+    ]
+  }
+
+  return { load, refreshMs: SAMPLE_MS }
+}

@@ -1,0 +1,116 @@
+// Slow queries, and for one of them its plan with rows, time and spilled bytes.
+
+import { view } from './api.js'
+import { h } from './dom.js'
+import { bytes, count, duration, moment } from './format.js'
+import { Grid, numbers, table } from './grid.js'
+import { address, card, empty, excerpt, Filter, heading, meter, tiles } from './parts.js'
+import { openInEditor } from './sql.js'
+
+/** @typedef {import('./api.js').Row} Row */
+/** @typedef {import('./parts.js').Page} Page */
+/** @typedef {{name: string, table: string | null, rows: number | null, ms: number, spilled_bytes: number, inputs: Step[]}} Step */
+
+/** @type {import('./grid.js').Column[]} */
+export const PROFILE_COLUMNS = [
+  { title: 'Ended', by: 'ended', cell: (row) => moment(row.ended) },
+  { title: 'Query', by: 'query', kind: 'wide', cell: (row) => excerpt(row.query, address('profiles', row.node, row.id)) },
+  { title: 'Role', by: 'usename' },
+  { title: 'Node', by: 'node' },
+  numbers('Time', 'total_ms', duration),
+  numbers('Queued', 'queued_ms', duration),
+  numbers('Rows', 'rows'),
+  numbers('Memory', 'peak_memory_bytes', bytes),
+  numbers('Spilled', 'spilled_bytes', bytes),
+]
+
+/** Where pages come from, the quickest first. */
+const TIERS = [['bytes_memory', 'Memory'], ['bytes_disk', 'Disk cache'], ['bytes_remote', 'Storage']]
+
+export function profileGrid() {
+  return new Grid({ key: ['node', 'id'], sortBy: 'ended', descending: true })
+}
+
+/**
+ * A step and all below it, each before its inputs.
+ * @param {Step} step
+ * @returns {{step: Step, depth: number}[]}
+ */
+function flattened(step, depth = 0) {
+  return [{ step, depth }, ...step.inputs.flatMap((input) => flattened(input, depth + 1))]
+}
+
+/** @param {string | null} plan */
+function drawPlan(plan) {
+  const root = JSON.parse(plan || 'null')
+  if (!root) return empty('No plan', 'It was not kept, or this role may not see it.')
+  const steps = flattened(root)
+  const totalMs = steps.reduce((total, { step }) => total + step.ms, 0)
+  const rows = steps.map(({ step, depth }) => {
+    const indent = Array.from({ length: depth }, () => h('span', { class: 'indent' }))
+    const figures = [count(step.rows), meter(duration(step.ms), step.ms / totalMs), step.spilled_bytes > 0 && bytes(step.spilled_bytes)]
+    const name = h('td', { class: 'step' }, h('div', {}, indent, h('b', {}, step.name), step.table && h('code', {}, step.table)))
+    return h('tr', {}, name, figures.map((figure) => h('td', { class: 'number' }, figure)))
+  })
+  const headers = ['Step', 'Rows', 'Time', 'Spilled'].map((title, index) => h('th', { scope: 'col', class: index > 0 && 'number' }, title))
+  return table(headers, rows)
+}
+
+/** @param {Row} profile */
+function drawTiers(profile) {
+  const total = TIERS.reduce((all, [column]) => all + Number(profile[column]), 0)
+  const rows = TIERS.map(([column, name]) =>
+    h('tr', {}, h('td', {}, name), h('td', { class: 'number' }, meter(bytes(profile[column]), Number(profile[column]) / total))),
+  )
+  return table([h('th', { scope: 'col' }, 'From'), h('th', { scope: 'col', class: 'number' }, 'Bytes')], rows)
+}
+
+/**
+ * It is loaded once: the node may forget it while somebody reads.
+ * @param {string} node
+ * @param {string} id
+ * @returns {Page}
+ */
+function detail(node, id) {
+  async function load() {
+    const profile = (await view('profiles')).find((row) => row.node === node && row.id === id)
+    const back = () => h('a', { href: address('profiles') }, '← All profiles')
+    if (!profile) return () => [heading('Query profile', back()), card('Plan', empty('No such profile', 'Later ones took its place, or its node has left.'))]
+    return () => [
+      heading('Query profile', back(), h('button', { onclick: () => openInEditor(profile.query ?? '') }, 'Open in editor')),
+      tiles(
+        { label: 'Time', value: duration(profile.total_ms), note: `ended ${moment(profile.ended)}` },
+        { label: 'Queued', value: duration(profile.queued_ms), note: `on ${profile.node}` },
+        { label: 'Rows', value: count(profile.rows), note: `for ${profile.usename}` },
+        { label: 'Memory', value: bytes(profile.peak_memory_bytes), note: 'at its peak' },
+        { label: 'Spilled', value: bytes(profile.spilled_bytes), note: 'to disk', tone: Number(profile.spilled_bytes) > 0 ? 'warning' : undefined },
+      ),
+      h('div', { class: 'beside' }, card('Text', h('pre', {}, profile.query)), card('Pages read', drawTiers(profile))),
+      card('Plan', drawPlan(profile.plan)),
+    ]
+  }
+
+  return { load }
+}
+
+/** @returns {Page} */
+function list() {
+  const grid = profileGrid()
+  const filter = new Filter('Filter queries', ['query', 'usename', 'node'])
+
+  async function load() {
+    const rows = await view('profiles')
+    const none = () => empty('No slow query yet', 'One that takes 100 ms or more leaves its plan here.')
+    return () => [
+      heading('Profiles', 'The last 100 slow queries of each node. Choose one to see where its time went.', filter.draw()),
+      card('Slow queries', grid.draw(PROFILE_COLUMNS, filter.apply(rows), filter.empty(none()))),
+    ]
+  }
+
+  return { load, refreshMs: 5000 }
+}
+
+/** @param {string[]} parts */
+export function profiles([node, id]) {
+  return id ? detail(node, id) : list()
+}

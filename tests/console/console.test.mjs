@@ -1,0 +1,381 @@
+// The console in headless Chromium, against a real `quire dev`. scripts/test-console.sh sets QUIRE and CHROMIUM.
+
+import assert from 'node:assert/strict'
+import process from 'node:process'
+import { after, before, describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { chromium } from 'playwright-core'
+import { ADMIN, Server } from './server.mjs'
+
+/** @typedef {import('playwright-core').Page} Page */
+/** @typedef {import('./server.mjs').Role} Role */
+
+/** How long anything may take. Only a failing test waits for so long, so it can suit the slowest machine. */
+const PATIENCE_MS = 90_000
+
+const READER = { user: 'reader', password: 'the reader’s password' }
+const SCRIPT = '<script>alert("table")</script>'
+const IMAGE = '<img src=x onerror=alert(1)>'
+
+const SETUP = `
+  CREATE TABLE orders (id bigint PRIMARY KEY, note text);
+  INSERT INTO orders SELECT n, 'note ' || n FROM generate_series(1, 1500) n;
+  CREATE TABLE salaries (amount int);
+  CREATE TABLE "${SCRIPT.replaceAll('"', '""')}" AS SELECT '${IMAGE}'::text AS "${IMAGE}";
+  CREATE ROLE reader LOGIN PASSWORD '${READER.password}';
+  GRANT SELECT ON orders TO reader`
+
+/** @type {Server} */
+let server
+/** @type {import('playwright-core').Browser} */
+let browser
+
+/**
+ * @param {string} what
+ * @param {() => Promise<boolean>} isSo
+ */
+async function until(what, isSo) {
+  const deadline = Date.now() + PATIENCE_MS
+  while (!(await isSo())) {
+    assert.ok(Date.now() < deadline, `waited in vain until ${what}`)
+    await sleep(100)
+  }
+}
+
+/**
+ * Runs a test in a browser session of its own, which begins at the login. It fails at an error in the browser's console, a dialog that a
+ * script opens, or a request to another origin.
+ * @param {(page: Page) => Promise<void>} test
+ * @param {RegExp} [expected] the errors that this test provokes
+ */
+async function inBrowser(test, expected) {
+  const context = await browser.newContext({ colorScheme: 'light' })
+  context.setDefaultTimeout(PATIENCE_MS)
+  const page = await context.newPage()
+  /** @type {string[]} */
+  const complaints = []
+  page.on('console', (message) => message.type() === 'error' && !expected?.test(message.text()) && complaints.push(message.text()))
+  page.on('pageerror', (error) => complaints.push(String(error.stack)))
+  page.on('dialog', (dialog) => complaints.push(`a script ran: ${dialog.message()}`) && dialog.dismiss())
+  context.on('request', (request) => request.url().startsWith(`${server.origin}/`) || complaints.push(`a request to ${request.url()}`))
+  try {
+    await page.goto(server.origin)
+    await test(page)
+  } catch (cause) {
+    throw new Error(`${cause}\nThe page reads:\n${await page.locator('body').innerText()}\n${complaints.join('\n')}`, { cause })
+  } finally {
+    await context.close()
+  }
+  assert.deepEqual(complaints, [])
+}
+
+/**
+ * @param {Page} page
+ * @param {Role} role
+ */
+async function submitLogin(page, { user, password }) {
+  await page.getByLabel('Role', { exact: true }).fill(user)
+  await page.getByLabel('Password').fill(password)
+  await page.keyboard.press('Enter')
+}
+
+/**
+ * @param {Page} page
+ * @param {string} name
+ */
+async function go(page, name) {
+  await page.getByRole('navigation').getByRole('link', { name }).click()
+  await page.getByRole('heading', { level: 1, name, exact: true }).waitFor()
+}
+
+/**
+ * The same as `inBrowser`, logged in and on a page.
+ * @param {Role} role
+ * @param {string} name
+ * @param {(page: Page) => Promise<void>} test
+ * @param {RegExp} [expected]
+ */
+function onPage(role, name, test, expected) {
+  return inBrowser(async (page) => {
+    await submitLogin(page, role)
+    await go(page, name)
+    await test(page)
+  }, expected)
+}
+
+/**
+ * The rows below the header of the table in a card.
+ * @param {Page} page
+ * @param {string} name
+ */
+function rows(page, name) {
+  return page.getByRole('region', { name, exact: true }).locator('tbody tr')
+}
+
+/**
+ * @param {Page} page
+ * @param {string} text
+ */
+async function runInEditor(page, text, button = 'Run') {
+  await page.getByRole('textbox', { name: 'SQL' }).fill(text)
+  await page.getByRole('button', { name: button }).click()
+}
+
+/**
+ * @param {Page} page
+ * @param {string} text
+ */
+function alerted(page, text) {
+  return page.getByRole('alert').filter({ hasText: text }).waitFor()
+}
+
+/**
+ * The sessions that run a statement with this mark.
+ * @param {string} mark
+ */
+function pidsRunning(mark) {
+  return server.psql(`SELECT pid FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT pg_sleep%${mark}%'`)
+}
+
+/**
+ * Starts a long statement of the admin on the second node. `ended` is what psql then says.
+ * @param {string} mark
+ */
+async function startSleeper(mark) {
+  const ended = server.psql(`SELECT pg_sleep(600) AS ${mark}`, { node: 1 }).catch(String)
+  let pid = ''
+  await until('the statement runs', async () => (pid = await pidsRunning(mark)) !== '')
+  return { pid: Number(pid), ended }
+}
+
+/**
+ * A call of the API without a browser.
+ * @param {string} name
+ * @param {object} body
+ * @param {Record<string, string>} headers
+ * @returns {Promise<{status: number, answer: any}>}
+ */
+async function post(name, body, headers = {}) {
+  const request = { method: 'POST', headers: { 'Content-Type': 'application/json', ...headers }, body: JSON.stringify(body) }
+  const response = await globalThis.fetch(`${server.origin}/console/api/${name}`, request)
+  return { status: response.status, answer: await response.json().catch(() => null) }
+}
+
+/** @param {Role} role */
+async function authorization(role) {
+  return { Authorization: `Bearer ${(await post('login', { ...role, database: 'quire' })).answer.token}` }
+}
+
+/**
+ * @param {Page} page
+ * @returns {Promise<{Authorization: string}>}
+ */
+async function authorizationOf(page) {
+  return { Authorization: `Bearer ${await page.evaluate('JSON.parse(sessionStorage.login).token')}` }
+}
+
+describe('the console', () => {
+  before(async () => {
+    server = await Server.launch(process.env.QUIRE ?? 'quire')
+    browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu', '--disable-quic'] })
+    await until('the server is ready', () => server.isReady())
+    await server.psql(SETUP)
+  })
+
+  after(async () => {
+    await browser?.close()
+    await server?.stop()
+  })
+
+  it('is named by quire dev', () => assert.ok(server.log.includes(`${server.origin}/console`), server.log))
+
+  it('refuses a wrong password, takes the right one, and forgets it at logout', () =>
+    inBrowser(async (page) => {
+      await submitLogin(page, { ...ADMIN, password: 'wrong' })
+      await alerted(page, '28P01')
+      assert.equal(await page.getByRole('navigation').count(), 0)
+
+      await submitLogin(page, ADMIN)
+      await page.getByRole('heading', { name: 'Cluster' }).waitFor()
+      await page.reload()
+      await page.getByRole('heading', { name: 'Cluster' }).waitFor()
+      const token = await authorizationOf(page)
+      assert.deepEqual(await page.context().cookies(), [])
+
+      await page.getByRole('button', { name: 'Log out' }).click()
+      await page.getByLabel('Password').waitFor()
+      await until('the token is void', async () => (await post('view', { name: 'nodes' }, token)).status === 401)
+    }, /status of 401/))
+
+  it('shows the cluster: nodes, and plots that the keyboard reads, in both themes', () =>
+    onPage(ADMIN, 'Cluster', async (page) => {
+      await rows(page, 'Compute nodes').filter({ hasText: 'ready' }).nth(1).waitFor()
+      await page.getByText('3 of 3 up').waitFor()
+      await rows(page, 'Storage nodes').filter({ hasText: 'leader' }).waitFor()
+
+      const plot = page.getByRole('figure').filter({ hasText: 'Compute nodes' })
+      await plot.getByText('2', { exact: true }).and(plot.locator('b')).waitFor()
+      assert.match((await plot.locator('.stroke').getAttribute('d')) ?? '', /^M[\d., LM]+$/)
+      await plot.getByRole('img').focus()
+      await page.keyboard.press('ArrowLeft')
+      await plot.locator('time').waitFor()
+
+      const background = () => page.evaluate('getComputedStyle(document.body).backgroundColor')
+      const light = await background()
+      await page.getByRole('button', { name: 'Dark theme' }).click()
+      assert.notEqual(await background(), light)
+    }))
+
+  it('cancels a statement that runs on another node', async () => {
+    const { ended } = await startSleeper('to_be_cancelled')
+    await onPage(ADMIN, 'Activity', async (page) => {
+      await rows(page, 'Busy sessions').filter({ hasText: 'to_be_cancelled' }).filter({ hasText: 'PgSleep' }).getByRole('button').click()
+      await page.getByRole('dialog').getByRole('button', { name: 'Cancel statement' }).click()
+      await page.getByRole('status').filter({ hasText: 'was told to cancel' }).waitFor()
+      assert.match(await ended, /57014/)
+    })
+  })
+
+  it('adds up the statements of all nodes by their shape', async () => {
+    await server.psql('SELECT note AS by_shape FROM orders WHERE id = 1', { node: 0 })
+    await server.psql('SELECT note AS by_shape FROM orders WHERE id = 2', { node: 1 })
+    await onPage(ADMIN, 'Statements', async (page) => {
+      await page.getByRole('searchbox').fill('by_shape')
+      await rows(page, 'By shape').filter({ has: page.locator('td:nth-child(3)', { hasText: /^2$/ }) }).getByRole('link').click()
+      await page.getByRole('region', { name: 'Text' }).getByText('AS by_shape FROM orders').waitFor()
+    })
+  })
+
+  it('shows the plan of a slow query', async () => {
+    // It sleeps, since no amount of work is slow on every machine.
+    await server.psql('SELECT max(note) AS profiled, pg_sleep(0.2) FROM orders')
+    await onPage(ADMIN, 'Profiles', async (page) => {
+      await page.getByRole('link', { name: 'AS profiled' }).click()
+      await rows(page, 'Plan').filter({ hasText: 'orders' }).filter({ hasText: '1,500' }).waitFor()
+    })
+  })
+
+  it('runs, explains and stops SQL', () =>
+    onPage(ADMIN, 'SQL', async (page) => {
+      await page.getByRole('textbox', { name: 'SQL' }).fill('SELECT 6 * 7 AS answer, NULL AS nothing')
+      await page.keyboard.press('Control+Enter')
+      await rows(page, 'Result').waitFor()
+      assert.deepEqual(await rows(page, 'Result').locator('td').allTextContents(), ['42', 'NULL'])
+
+      await runInEditor(page, 'SELECT * FROM orders')
+      await page.getByText('Only the first 1,000 rows').waitFor()
+      await runInEditor(page, 'SELECT * FROM nowhere')
+      await alerted(page, '42P01')
+
+      await runInEditor(page, 'SELECT max(note) FROM orders;', 'Explain')
+      await page.getByRole('region', { name: 'Plan' }).getByText('orders').waitFor()
+      await runInEditor(page, 'SELECT 1; DELETE FROM orders', 'Explain')
+      await alerted(page, 'one statement')
+      assert.equal(await server.psql('SELECT count(*) FROM orders'), '1500')
+
+      await runInEditor(page, 'SELECT pg_sleep(600) AS to_be_stopped')
+      await until('the statement runs', async () => (await pidsRunning('to_be_stopped')) !== '')
+      await page.getByRole('button', { name: 'Stop', exact: true }).click()
+      await alerted(page, 'Stopped')
+      await until('the statement has ended', async () => (await pidsRunning('to_be_stopped')) === '')
+    }))
+
+  it('lists tables and their columns', () =>
+    onPage(ADMIN, 'Tables', async (page) => {
+      await rows(page, 'Who keeps earlier points').filter({ hasText: 'history' }).waitFor()
+      await rows(page, 'All tables').filter({ hasText: '1,500' }).getByRole('link', { name: 'orders' }).click()
+      await rows(page, 'Columns').first().waitFor()
+      assert.deepEqual(await rows(page, 'Columns').locator('td').allTextContents(), ['id', 'bigint', 'not null', 'note', 'text', 'allowed'])
+    }))
+
+  it('shows a table named like a script tag as text', () =>
+    onPage(ADMIN, 'Tables', async (page) => {
+      /** @param {import('playwright-core').Locator} shown */
+      async function isText(shown) {
+        await shown.first().waitFor()
+        assert.equal(await page.locator('main script, main img').count(), 0)
+      }
+      await isText(page.getByRole('link', { name: SCRIPT }))
+      await page.getByRole('link', { name: SCRIPT }).click()
+      await isText(page.getByRole('heading', { name: `public.${SCRIPT}` }))
+      await isText(page.getByRole('cell', { name: IMAGE }))
+
+      await page.getByRole('button', { name: 'Open in editor' }).click()
+      await page.getByRole('button', { name: 'Run' }).click()
+      await isText(page.locator('th', { hasText: IMAGE }))
+      await isText(page.getByRole('cell', { name: IMAGE }))
+      await runInEditor(page, `SELECT '${IMAGE}'::int`)
+      await isText(page.getByRole('alert').getByText(IMAGE))
+
+      await go(page, 'Statements')
+      await isText(page.getByRole('link', { name: '<script>alert(' }))
+    }))
+
+  it('shows a role only what it may see, and lets it do only what it may', async () => {
+    await server.psql('SELECT count(*) AS confidential, pg_sleep(0.2) FROM salaries')
+    const { pid, ended } = await startSleeper('confidential')
+    await onPage(READER, 'Cluster', async (page) => {
+      await rows(page, 'Storage nodes').first().waitFor()
+      assert.doesNotMatch(await page.getByRole('region', { name: 'Storage nodes' }).innerText(), /127\.0\.0\.1/)
+
+      await go(page, 'Activity')
+      await page.getByRole('button', { name: 'All', exact: true }).click()
+      await rows(page, 'All sessions').filter({ hasText: String(pid) }).filter({ hasText: 'hidden' }).waitFor()
+      const token = await authorizationOf(page)
+      for (const name of ['activity', 'statements', 'profiles']) {
+        const { status, answer } = await post('view', { name }, token)
+        assert.equal(status, 200, name)
+        assert.doesNotMatch(JSON.stringify(answer), /confidential|salaries/, name)
+      }
+      assert.equal((await post('cancel', { pid }, token)).answer.error?.code, '42501')
+      for (const name of ['Statements', 'Profiles', 'Tables']) await go(page, name)
+      await page.getByRole('link', { name: 'orders' }).waitFor()
+      await page.getByText('shown to members of pg_read_all_stats').waitFor()
+
+      await go(page, 'SQL')
+      await runInEditor(page, 'SELECT current_user, count(*) FROM orders')
+      await rows(page, 'Result').filter({ hasText: 'reader' }).filter({ hasText: '1500' }).waitFor()
+      await runInEditor(page, 'SELECT * FROM salaries')
+      await alerted(page, '42501')
+      await runInEditor(page, 'SET SESSION AUTHORIZATION quire')
+      await alerted(page, 'session authorization')
+    })
+    assert.equal(await server.psql(`SELECT pg_cancel_backend(${pid})`), 't')
+    assert.match(await ended, /57014/)
+  })
+
+  it('says when the server does not answer, recovers, and asks for a login when that has ended', () =>
+    onPage(ADMIN, 'Activity', async (page) => {
+      await page.getByRole('searchbox').fill('typed before')
+      await page.context().setOffline(true)
+      await alerted(page, 'does not answer')
+      await page.context().setOffline(false)
+      await page.getByRole('alert').waitFor({ state: 'detached' })
+      assert.equal(await page.locator(':focus').inputValue(), 'typed before')
+
+      await post('logout', {}, await authorizationOf(page))
+      await alerted(page, 'Log in again')
+    }, /ERR_INTERNET_DISCONNECTED|status of 401/))
+
+  it('refuses requests without a token, and those of other sites', async () => {
+    const token = await authorization(ADMIN)
+    const write = { sql: 'INSERT INTO salaries VALUES (1)' }
+    for (const [name, body] of Object.entries({ view: { name: 'nodes' }, cancel: { pid: 1 }, sql: write })) {
+      assert.equal((await post(name, body)).status, 401, name)
+      assert.equal((await post(name, body, { Authorization: 'Bearer made-up' })).status, 401, name)
+      for (const origin of ['https://other.example', 'http://127.0.0.1:1', 'null']) {
+        assert.equal((await post(name, body, { ...token, Origin: origin })).status, 403, `${name} from ${origin}`)
+      }
+    }
+    assert.equal((await post('login', { ...ADMIN, database: 'quire' }, { Origin: 'https://other.example' })).status, 403)
+    assert.equal(await server.psql('SELECT count(*) FROM salaries'), '0')
+    assert.equal((await post('sql', write, { ...token, Origin: server.origin })).answer.results[0].tag, 'INSERT 0 1')
+  })
+
+  it('lets no other site frame it, and runs no script but its own', async () => {
+    const policy = (await globalThis.fetch(`${server.origin}/console/`)).headers.get('Content-Security-Policy') ?? ''
+    for (const rule of ["default-src 'none'", "script-src 'self'", "frame-ancestors 'none'"]) assert.ok(policy.split(/; */).includes(rule), policy)
+  })
+
+  it('leaves no error in the log', () => assert.doesNotMatch(server.log, /"level":"ERROR"|panicked/))
+})
