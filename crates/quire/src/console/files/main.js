@@ -55,9 +55,9 @@ function switchPause() {
 
 /**
  * @param {string} current a page's name
- * @param {Page} page
+ * @param {boolean} isLive whether the page refreshes, and could when it last tried
  */
-function drawHeader(current, page) {
+function drawHeader(current, isLive) {
   const login = currentLogin()
   const links = PAGES.map(({ name, title }) => h('a', { href: address(name), 'aria-current': name === current && 'page' }, title))
   const pause = { class: isPaused ? 'live paused' : 'live', title: isPaused ? 'Refresh again' : 'Stop refreshing', onclick: switchPause }
@@ -69,7 +69,7 @@ function drawHeader(current, page) {
     h(
       'div',
       { class: 'account' },
-      page.refreshMs !== undefined && h('button', { ...pause, 'data-key': 'pause' }, isPaused ? 'Paused' : 'Live'),
+      isLive && h('button', { ...pause, 'data-key': 'pause' }, isPaused ? 'Paused' : 'Live'),
       h('button', { onclick: switchTheme }, isDark() ? 'Light theme' : 'Dark theme'),
       h('span', { title: 'Role and database' }, h('b', {}, login?.user), ` on ${login?.database}`),
       h('button', { onclick: logOut }, 'Log out'),
@@ -106,7 +106,7 @@ async function visit() {
   const drawProblem = () => problem && alert(problem, h('p', {}, loaded && `This is the state of ${clock(loaded.at)}. `, 'The console keeps trying.'))
   const drawContent = () => loaded?.draw() ?? [!problem && h('div', { class: 'loading' }, empty('Loading…'))]
   document.title = `${title} · Quire`
-  show(() => [drawHeader(name, page), h('main', { 'data-key': number }, drawProblem(), drawContent())])
+  show(() => [drawHeader(name, page.refreshMs !== undefined && !problem), h('main', { 'data-key': number }, drawProblem(), drawContent())])
   scrollTo(0, 0)
 
   while (number === visits) {

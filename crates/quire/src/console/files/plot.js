@@ -20,9 +20,9 @@ export class Timeline {
   /** @type {number | null} */
   pointedAt = null
 
-  /** The index of the time that is pointed at, or -1. */
+  /** The index of the time that is pointed at, or -1. A refresh shifts the times, so it need not be among them. */
   get pointed() {
-    return this.times.indexOf(this.pointedAt ?? NaN)
+    return this.times.findIndex((at) => at >= (this.pointedAt ?? Infinity))
   }
 
   /** @param {number | null} index */
