@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo upgrade sim random-queries clients applications applications-slice isolation isolation-slice fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo upgrade sim random-queries clients applications applications-slice isolation isolation-slice chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -70,7 +70,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python javascript deny build warnings packages applications-slice isolation-slice contention-slice tests ## all checks: what CI runs
+test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -155,6 +155,17 @@ isolation-slice:
 	@if [ "$${CI:-}" = true ] || [ -d /usr/lib/postgresql/15 ]; then \
 		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update nowait-3 skip-locked-3 update-conflict-out; \
 	else echo "== specs: skipped, Debian's PostgreSQL 15 is not installed"; fi
+
+# Helm comes from conda-forge; CI never skips the chart.
+chart: ## lint the Helm chart, try its schema, validate what it renders, and compare the plain manifests with it
+	@if [ "$${CI:-}" = true ] || command -v micromamba >/dev/null; then $(TIMED) chart scripts/chart.sh check; \
+	else echo "== chart: skipped, micromamba is not installed"; fi
+
+manifests: ## write deploy/kubernetes and deploy/restore-job.yaml from the Helm chart
+	@scripts/chart.sh write
+
+kubernetes: setup-tests release ## the Helm chart on a real cluster of one node: install, TPC-H, scale, upgrade under load, restore; needs root and micromamba
+	@PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 python3 -m kubernetes --quire $(BIN) --packages $(CACHE)/clients --out reports/kubernetes
 
 fuzz: release ## broken input for each parser: SECONDS=400 or CASES= for each of TARGETS= (all); SEED= is the first case's
 	@cd tests && PYTHONPATH=../benches PYTHONDONTWRITEBYTECODE=1 python3 -m fuzz --quire $(BIN) --out $(CURDIR)/reports/fuzz \

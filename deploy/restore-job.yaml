@@ -1,12 +1,15 @@
-# Restores a lost database into a new volume for the first storage pod of deploy/kubernetes. The steps are in docs/operating/backup.md.
-#
-# This file is not in deploy/kubernetes, so that `kubectl apply -f deploy/kubernetes` does not run it. Image, user, QUIRE_OBJECT_STORE and the
-# volume must be as in storage.yaml there.
+# Written by `make manifests` from deploy/helm. The steps are in docs/operating/kubernetes.md, "Without Helm".
+---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  # the name under which the StatefulSet looks for the volume of its first pod
+  # The name under which the StatefulSet looks for the volume of its first pod.
   name: data-quire-storage-0
+  labels:
+    app.kubernetes.io/name: quire
+    app.kubernetes.io/component: storage
+  annotations:
+    helm.sh/resource-policy: keep
 spec:
   accessModes: [ReadWriteOnce]
   resources:
@@ -17,37 +20,49 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: quire-restore
+  labels:
+    app.kubernetes.io/name: quire
+    app.kubernetes.io/component: restore
 spec:
   backoffLimit: 0
   template:
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
+      # The variables of service links look like settings: QUIRE_STORAGE_…
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 7101
         runAsGroup: 7101
         fsGroup: 7101
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
         - name: quire
-          image: quire:latest
-          command: [quire, restore, --old-is-gone]
-          env:
-            - name: QUIRE_DATA_DIR
-              value: /var/lib/quire/data
-            - name: QUIRE_OBJECT_STORE
-              value: s3://quire/production
-          envFrom:
-            - secretRef:
-                name: quire-object-store
+          image: "your-registry.invalid/quire:0.1.0"
+          imagePullPolicy: IfNotPresent
+          resources:
+            limits:
+              memory: 8Gi
+            requests:
+              cpu: "2"
+              memory: 4Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          args: ["restore","--old-is-gone"]
+          env:
+            - name: QUIRE_DATA_DIR
+              value: /var/lib/quire/data
+            - name: QUIRE_OBJECT_STORE
+              value: "s3://quire/production"
+          envFrom:
+            - secretRef:
+                name: "quire-object-store"
           volumeMounts:
             - name: data
               mountPath: /var/lib/quire

@@ -1,64 +1,17 @@
-# Three storage nodes; compute.yaml beside this file has the compute nodes.
-#
-# Build the image (deploy/Dockerfile) and push it to where the cluster gets it from; put its name into both files. Make a bucket, name it in
-# QUIRE_OBJECT_STORE below, and put its credentials into a copy of deploy/systemd/object-store.env. Then:
-#
-#   kubectl create secret generic quire-object-store --from-env-file=object-store.env
-#   kubectl create secret generic quire-password --from-literal=password="$(openssl rand -base64 24)"
-#
-# Certificates by which the nodes know each other; keep the directory quire-certs, to renew them within a year:
-#
-#   quire admin certs
-#   kubectl create secret generic quire-storage-certs $(printf -- '--from-file=quire-certs/%s ' ca.crt storage-{1,2,3}.{crt,key})
-#   kubectl create secret generic quire-compute-certs $(printf -- '--from-file=quire-certs/%s ' ca.crt compute.{crt,key})
-#   kubectl apply -f deploy/kubernetes
-#
-# Within the cluster, clients find Postgres at quire:5432, user and database quire. The password:
-#
-#   kubectl get secret quire-password -o jsonpath='{.data.password}' | base64 -d
-apiVersion: v1
-kind: Service
-metadata:
-  name: quire-storage
-  labels: &labels
-    app.kubernetes.io/name: quire
-    app.kubernetes.io/component: storage
-spec:
-  # a name for each pod: nodes are told apart, never balanced over
-  clusterIP: None
-  # a node is ready once the group has a leader and the node votes, and the group needs the names for that
-  publishNotReadyAddresses: true
-  selector: *labels
-  ports:
-    - name: grpc
-      port: 7101
-    - name: http
-      port: 8080
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: quire-storage
-  labels: &labels
-    app.kubernetes.io/name: quire
-    app.kubernetes.io/component: storage
-spec:
-  # a majority: commits go on while one node is drained
-  minAvailable: 2
-  selector:
-    matchLabels: *labels
+# Written by `make manifests` from deploy/helm. The steps are in docs/operating/kubernetes.md, "Without Helm".
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: quire-storage
-  labels: &labels
+  labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
 spec:
-  # only Quire's own pods speak to storage; anyone may read metrics
   podSelector:
-    matchLabels: *labels
+    matchLabels:
+      app.kubernetes.io/name: quire
+      app.kubernetes.io/component: storage
   policyTypes: [Ingress]
   ingress:
     - from:
@@ -67,35 +20,80 @@ spec:
               app.kubernetes.io/name: quire
       ports:
         - port: grpc
-    - ports:
+    - from:
+        - namespaceSelector: {}
+        - ipBlock:
+            cidr: 0.0.0.0/0
+      ports:
         - port: http
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quire-storage
+  labels:
+    app.kubernetes.io/name: quire
+    app.kubernetes.io/component: storage
+spec:
+  # Commits go on while one machine is drained.
+  minAvailable: 2
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: quire
+      app.kubernetes.io/component: storage
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: quire-storage
+  labels:
+    app.kubernetes.io/name: quire
+    app.kubernetes.io/component: storage
+spec:
+  # A name for each pod: nodes are told apart, never balanced over.
+  clusterIP: None
+  # A node is ready once the group has a leader and the node votes, and the group needs the names for that.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: quire
+    app.kubernetes.io/component: storage
+  ports:
+    - name: grpc
+      port: 7101
+    - name: http
+      port: 8080
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: quire-storage
-  labels: &labels
+  labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
 spec:
   serviceName: quire-storage
-  # --peers below names exactly these
+  # QUIRE_PEERS below names exactly these.
   replicas: 3
-  # all at once: the group forms when each has heard from all the others, and the first alone would never be ready. An update
-  # still goes one by one.
+  # The group forms when each has heard from all the others, so the first alone would never be ready. An update still goes one by one.
   podManagementPolicy: Parallel
+  # A new pod has a new address, which the others must find before the next one stops. Cluster DNS keeps the old one for up to 30 s.
+  minReadySeconds: 35
   selector:
-    matchLabels: *labels
+    matchLabels:
+      app.kubernetes.io/name: quire
+      app.kubernetes.io/component: storage
   template:
     metadata:
-      labels: *labels
+      labels:
+        app.kubernetes.io/name: quire
+        app.kubernetes.io/component: storage
       annotations:
-        prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
+        prometheus.io/scrape: "true"
     spec:
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
-      # its variables look like settings: QUIRE_STORAGE_…
+      # The variables of service links look like settings: QUIRE_STORAGE_…
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -110,18 +108,33 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: *labels
+            matchLabels:
+              app.kubernetes.io/name: quire
+              app.kubernetes.io/component: storage
       affinity:
         podAntiAffinity:
-          # two of three on one machine would make it the group's single point of failure
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: *labels
+                matchLabels:
+                  app.kubernetes.io/name: quire
+                  app.kubernetes.io/component: storage
       containers:
         - name: quire
-          image: quire:latest
-          # the pod's ordinal is 0 to 2, the node's number 1 to 3
+          image: "your-registry.invalid/quire:0.1.0"
+          imagePullPolicy: IfNotPresent
+          resources:
+            limits:
+              memory: 8Gi
+            requests:
+              cpu: "2"
+              memory: 4Gi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          # Pods count from 0, nodes from 1.
           command: [sh, -c]
           args:
             - |
@@ -132,23 +145,27 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            - name: QUIRE_LISTEN
-              value: 0.0.0.0:7101
-            - name: QUIRE_HTTP
-              value: 0.0.0.0:8080
-            - name: QUIRE_NODE_CA
-              value: /certs/ca.crt
-            - name: QUIRE_PEERS
-              value: 1=quire-storage-0.quire-storage:7101,2=quire-storage-1.quire-storage:7101,3=quire-storage-2.quire-storage:7101
-            - name: QUIRE_DATA_DIR
-              value: /var/lib/quire/data
-            - name: QUIRE_OBJECT_STORE
-              value: s3://quire/production
+            - name: POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: QUIRE_CACHE_DISK
-              value: 60GiB
+              value: "60GiB"
+            - name: QUIRE_DATA_DIR
+              value: "/var/lib/quire/data"
+            - name: QUIRE_HTTP
+              value: "0.0.0.0:8080"
+            - name: QUIRE_LISTEN
+              value: "0.0.0.0:7101"
+            - name: QUIRE_NODE_CA
+              value: "/certs/ca.crt"
+            - name: QUIRE_OBJECT_STORE
+              value: "s3://quire/production"
+            - name: QUIRE_PEERS
+              value: "1=quire-storage-0.quire-storage:7101,2=quire-storage-1.quire-storage:7101,3=quire-storage-2.quire-storage:7101"
           envFrom:
             - secretRef:
-                name: quire-object-store
+                name: "quire-object-store"
           ports:
             - name: grpc
               containerPort: 7101
@@ -158,9 +175,9 @@ spec:
             httpGet:
               path: /healthz
               port: http
-            periodSeconds: 5
-            # replaying the log may take minutes
-            failureThreshold: 120
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /healthz
@@ -172,19 +189,9 @@ spec:
             httpGet:
               path: /readyz
               port: http
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 5
-          resources:
-            requests:
-              cpu: "2"
-              memory: 4Gi
-            limits:
-              memory: 8Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+            failureThreshold: 5
           volumeMounts:
             - name: data
               mountPath: /var/lib/quire
@@ -196,11 +203,10 @@ spec:
       volumes:
         - name: certs
           secret:
-            secretName: quire-storage-certs
+            defaultMode: 288 # 0440
+            secretName: "quire-storage-certs"
         - name: tmp
           emptyDir: {}
-  # A lost volume: delete its claim and its pod. The pod comes back with an empty volume, catches up and only then votes; it needs
-  # both others for that. One at a time: docs/operating/running.md, "A lost storage node".
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -208,5 +214,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            # cache-disk, and as much again for the log and what is not sealed; commits are refused below 512 MiB free
             storage: 120Gi

@@ -1,0 +1,278 @@
+{{/*
+The labels that select a component's pods. Takes (list $ COMPONENT).
+Selectors cannot change, and installations of deploy/kubernetes have exactly these two.
+*/}}
+{{- define "quire.labels" -}}
+app.kubernetes.io/name: {{ (index . 0).Release.Name }}
+app.kubernetes.io/component: {{ index . 1 }}
+{{- end }}
+
+{{/* Name and labels of a component's object. Takes (list $ COMPONENT). */}}
+{{- define "quire.metadata" -}}
+name: {{ (index . 0).Release.Name }}-{{ index . 1 }}
+labels:
+  {{- include "quire.labels" . | nindent 2 }}
+{{- end }}
+
+{{/* The component of a group of compute nodes. Takes the group's name. */}}
+{{- define "quire.component" -}}
+compute{{ if ne . "default" }}-{{ . }}{{ end }}
+{{- end }}
+
+{{/* All groups, each with every key of `compute`, as YAML. */}}
+{{- define "quire.groups" -}}
+{{- $groups := dict }}
+{{- range $name, $own := .Values.groups }}
+{{- $_ := set $groups $name (mergeOverwrite (deepCopy $.Values.compute) $own) }}
+{{- end }}
+{{- toYaml $groups }}
+{{- end }}
+
+{{- define "quire.storageHost" -}}
+{{ (index . 0).Release.Name }}-storage-{{ index . 1 }}.{{ (index . 0).Release.Name }}-storage:7101
+{{- end }}
+
+{{/* A pod's labels and annotations. Takes (list $ COMPONENT VALUES). */}}
+{{- define "quire.podMetadata" -}}
+labels:
+  {{- include "quire.labels" . | nindent 2 }}
+annotations:
+  {{- merge (dict) (index . 2).podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8080") | toYaml | nindent 2 }}
+{{- end }}
+
+{{/* What all pods have. Takes (list $ VALUES). */}}
+{{- define "quire.pod" -}}
+# The variables of service links look like settings: QUIRE_STORAGE_…
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 7101
+  runAsGroup: 7101
+  fsGroup: 7101
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- with (index . 0).Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- with (index . 1).nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with (index . 1).tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ COMPONENT TOPOLOGY_KEY). */}}
+{{- define "quire.spread" -}}
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: {{ index . 2 }}
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector:
+      matchLabels:
+        {{- include "quire.labels" . | nindent 8 }}
+{{- end }}
+
+{{/* What all containers have. Takes (list $ VALUES). */}}
+{{- define "quire.container" -}}
+image: {{ (index . 1).image | default (index . 0).Values.image | quote }}
+imagePullPolicy: {{ (index . 0).Values.imagePullPolicy }}
+resources:
+  {{- toYaml (index . 1).resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{/* Takes the seconds that a start may last. */}}
+{{- define "quire.probes" -}}
+startupProbe:
+  httpGet:
+    path: /healthz
+    port: http
+  periodSeconds: 1
+  timeoutSeconds: 5
+  failureThreshold: {{ . }}
+livenessProbe:
+  httpGet:
+    path: /healthz
+    port: http
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet:
+    path: /readyz
+    port: http
+  periodSeconds: 2
+  timeoutSeconds: 5
+  failureThreshold: 5
+{{- end }}
+
+{{/* Flags as environment variables. Takes (list FLAGS_OF_THE_CHART FLAGS_OF_THE_USER), both by their names. */}}
+{{- define "quire.settings" -}}
+{{- $ours := index . 0 }}
+{{- range $flag, $_ := index . 1 }}
+{{- if hasKey $ours $flag }}{{ fail (printf "settings: the chart sets %s itself" $flag) }}{{ end }}
+{{- end -}}
+- name: POD_NAME
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+- name: POD_IP
+  valueFrom:
+    fieldRef:
+      fieldPath: status.podIP
+{{- range $flag, $value := merge (dict) $ours (index . 1) }}
+- name: QUIRE_{{ $flag | upper | replace "-" "_" }}
+  {{- /* Helm would print a large number with an exponent. */}}
+  value: {{ kindIs "float64" $value | ternary (toJson $value) $value | quote }}
+{{- end }}
+{{- end }}
+
+{{/* What follows is for the pods that take sessions: compute nodes and proxies. Their common flags, as YAML. */}}
+{{- define "quire.sessionFlags" -}}
+{{- $storage := list }}
+{{- range until (int .Values.storage.replicas) }}
+{{- $storage = append $storage (include "quire.storageHost" (list $ .)) }}
+{{- end -}}
+storage: {{ join "," $storage }}
+listen: 0.0.0.0:5433
+http: 0.0.0.0:8080
+peer-listen: 0.0.0.0:7201
+peer-advertise: $(POD_IP):7201
+node-name: $(POD_NAME)
+node-ca: /certs/ca.crt
+node-cert: /certs/compute.crt
+node-key: /certs/compute.key
+admin-password-file: /etc/quire/password
+hba-file: /etc/quire/hba.conf
+{{- if .Values.tls.enabled }}
+tls-cert: /etc/quire/tls.crt
+tls-key: /etc/quire/tls.key
+{{- end }}
+{{- end }}
+
+{{- define "quire.sessionPorts" -}}
+- name: postgres
+  containerPort: 5433
+- name: peer
+  containerPort: 7201
+- name: http
+  containerPort: 8080
+{{- end }}
+
+{{/* No subPath: such a file would not follow its secret. */}}
+{{- define "quire.sessionMounts" -}}
+- name: logins
+  mountPath: /etc/quire
+  readOnly: true
+- name: certs
+  mountPath: /certs
+  readOnly: true
+{{- end }}
+
+{{- define "quire.sessionVolumes" -}}
+- name: logins
+  projected:
+    defaultMode: 288 # 0440
+    sources:
+      - configMap:
+          name: {{ .Release.Name }}-hba
+      - secret:
+          name: {{ .Values.passwordSecret | default (printf "%s-password" .Release.Name) | quote }}
+          items:
+            - {key: password, path: password}
+      {{- if .Values.tls.enabled }}
+      - secret:
+          name: {{ .Values.tls.secret | default (printf "%s-tls" .Release.Name) | quote }}
+          items:
+            - {key: tls.crt, path: tls.crt}
+            - {key: tls.key, path: tls.key}
+      {{- end }}
+- name: certs
+  secret:
+    defaultMode: 288 # 0440
+    {{- if .Values.certManager.enabled }}
+    secretName: {{ .Release.Name }}-node-compute
+    items:
+      - {key: ca.crt, path: ca.crt}
+      - {key: tls.crt, path: compute.crt}
+      - {key: tls.key, path: compute.key}
+    {{- else }}
+    secretName: {{ .Values.nodeCertificates.computeSecret | default (printf "%s-compute-certs" .Release.Name) | quote }}
+    {{- end }}
+{{- end }}
+
+{{- define "quire.storageClaim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.storage.volume.storageClass }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .Values.storage.volume.size }}
+{{- end }}
+
+{{/*
+A component's network policy, as a document of its own. Takes (list $ COMPONENT PORTS_FOR_OTHER_NODES).
+A rule without peers would admit everybody, so it is left out.
+*/}}
+{{- define "quire.networkPolicy" -}}
+{{- $root := index . 0 }}
+{{- $policy := $root.Values.networkPolicy }}
+{{- if $policy.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "quire.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "quire.labels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: {{ $root.Release.Name }}
+      ports:
+        {{- range index . 2 }}
+        - port: {{ . }}
+        {{- end }}
+    {{- if and (eq (index . 1) "proxy") $policy.clients }}
+    - from:
+        {{- toYaml $policy.clients | nindent 8 }}
+      ports:
+        - port: postgres
+    {{- end }}
+    {{- with $policy.monitoring }}
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - port: http
+    {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A budget that lets one pod go at a time. Takes (list $ COMPONENT). */}}
+{{- define "quire.disruptionBudget" -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "quire.metadata" . | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "quire.labels" . | nindent 6 }}
+{{- end }}

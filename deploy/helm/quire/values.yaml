@@ -1,0 +1,146 @@
+# The steps are in docs/operating/kubernetes.md. Every object is named after the release: NAME below.
+
+# Required: your build of deploy/Dockerfile, with its tag or digest.
+image: ""
+imagePullPolicy: IfNotPresent
+# Names of secrets.
+imagePullSecrets: []
+
+objectStore:
+  # Required: s3://BUCKET/PREFIX, gs://…, az://…, or file:///objects with a claim.
+  url: ""
+  # A secret whose keys become the environment of storage pods: the credentials. None if they come with storage.serviceAccount.
+  secret: ""
+  # A ReadWriteMany claim, which is mounted at /objects.
+  claim: ""
+
+# The secret with the key `password`, for the role quire. Default: NAME-password.
+passwordSecret: ""
+
+# Secrets with the files of `quire admin certs`, unless cert-manager makes them.
+nodeCertificates:
+  # ca.crt, storage-1.crt, storage-1.key and so on. Default: NAME-storage-certs.
+  storageSecret: ""
+  # ca.crt, compute.crt and compute.key, for compute nodes and proxies. Default: NAME-compute-certs.
+  computeSecret: ""
+
+# TLS for clients. While it is on, clients without TLS are refused.
+tls:
+  enabled: true
+  # A secret with tls.crt and tls.key. Default: NAME-tls, which cert-manager makes if it is enabled.
+  secret: ""
+
+# cert-manager makes and renews the certificates of nodes, and the one for clients unless tls.secret is set.
+certManager:
+  enabled: false
+  # Who signs the certificate for clients, such as {kind: ClusterIssuer, name: company}. Default: an authority of this release.
+  issuerRef: {}
+  # The names by which clients connect. Default: those of the service.
+  dnsNames: []
+
+# Lines of pg_hba.conf. Default: everybody needs a password, and TLS while that is on.
+hba: []
+
+service:
+  type: ClusterIP
+  port: 5432
+  annotations: {}
+
+# Lists of NetworkPolicy peers. The default is every pod of the release's namespace; an empty list is nobody.
+networkPolicy:
+  enabled: true
+  # Who may connect to the proxies' Postgres port.
+  clients:
+    - podSelector: {}
+  # Who may reach the HTTP ports: metrics, and the console's login.
+  monitoring:
+    - podSelector: {}
+
+storage:
+  # Chosen at the first installation. Later: docs/operating/members.md.
+  replicas: 3
+  # Goes before `image`, so that an upgrade can take storage first.
+  image: ""
+  # An existing service account, for a cloud's workload identity.
+  serviceAccount: ""
+  # Two of three on one machine would make it the group's single point of failure.
+  onePerMachine: true
+  # The pause between two pods of an update.
+  minReadySeconds: 35
+  volume:
+    # cache-disk, and as much again for the log and what is not sealed. Commits are refused below 512 MiB free.
+    size: 120Gi
+    storageClass: ""
+  # Flags by their names: docs/reference/command-line.md.
+  settings:
+    cache-disk: 60GiB
+  resources:
+    requests:
+      cpu: "2"
+      memory: 4Gi
+    limits:
+      memory: 8Gi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+
+# The groups of compute nodes. Each may have any key of `compute`, and takes the others from there.
+groups:
+  default: {}
+
+compute:
+  minReplicas: 1
+  maxReplicas: 8
+  # Whether the proxies scale the group to zero after proxy.sleepAfter, and wake it.
+  sleeps: true
+  # The autoscaler keeps each average per pod at or below its target; 0 leaves one out. The first two need a metrics adapter.
+  targets:
+    queuedQueries: 2
+    # An empty queue alone would take away pods that are busy.
+    runningQueries: 2
+    cpuPercent: 0
+  # How long the load must stay low before pods go, since each takes its cache with it.
+  scaleDownSeconds: 600
+  # How long a pod that is told to stop waits for open transactions.
+  drainSeconds: 45
+  # Above cache-disk.
+  cacheVolumeSize: 50Gi
+  # Where large sorts and joins spill.
+  spillVolumeSize: 50Gi
+  # memory-limit is two thirds of resources.limits.memory unless it is set here.
+  settings:
+    cache-disk: 40GiB
+  resources:
+    requests:
+      cpu: "2"
+      memory: 8Gi
+    limits:
+      memory: 16Gi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+
+proxy:
+  replicas: 2
+  sleepAfter: 5m
+  # How long a statement waits for its group's first pod, which may need a new machine and the image.
+  wakeTimeout: 5m
+  # How long a pod that is told to stop still serves its open connections. Keep it above the lifetime of connections in your pools.
+  lingerSeconds: 3600
+  drainSeconds: 45
+  settings: {}
+  resources:
+    requests:
+      cpu: 500m
+      memory: 256Mi
+    limits:
+      memory: 1Gi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+
+# Only for `helm template --show-only templates/restore.yaml`.
+restore:
+  enabled: false
+  # More flags of `quire restore`, such as [--to-time, "2026-12-01T14:05:00Z"].
+  args: []

@@ -1,0 +1,118 @@
+#!/usr/bin/env bash
+# chart.sh check|write: checks the Helm chart without a cluster, or writes the plain manifests from it. Helm (from conda-forge) and
+# kubernetes-validate are installed beside the user's other caches.
+set -euo pipefail
+
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+chart=deploy/helm/quire
+# tests/kubernetes has the same Helm, in the same folder.
+helm_version=4.2.0
+validator=kubernetes-validate==1.37.0
+# The oldest that Chart.yaml admits, and that of `make kubernetes`.
+kubernetes_versions=(1.27 1.34)
+required=(--set image=test.invalid/quire:1 --set objectStore.url=s3://bucket/prefix)
+
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/quire
+conda=$cache/clients/conda-kubernetes-helm-$helm_version
+venv=$cache/chart-venv
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+fail() {
+    echo "chart: $*" >&2
+    exit 1
+}
+
+install_helm() {
+    [ ! -x "$conda/bin/helm" ] || return 0
+    command -v micromamba >/dev/null || fail "Helm comes from conda-forge: install micromamba"
+    rm -rf "$conda"
+    micromamba create --quiet --yes --prefix "$conda" --override-channels --channel conda-forge "kubernetes-helm==$helm_version"
+}
+
+install_validator() {
+    [ "$(cat "$venv/installed" 2>/dev/null)" != "$validator" ] || return 0
+    rm -rf "$venv"
+    python3 -m venv "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check "$validator"
+    echo "$validator" >"$venv/installed"
+}
+
+# Without the user's cluster, whose namespace would go into the manifests.
+helm() { KUBECONFIG=$scratch/none "$conda/bin/helm" "$@"; }
+
+render() { helm template quire "$chart" --namespace default "$@"; }
+
+# plain TEMPLATE [FLAG…]: one of the plain manifests.
+plain() {
+    echo "# Written by \`make manifests\` from deploy/helm. The steps are in docs/operating/kubernetes.md, \"Without Helm\"."
+    render --values deploy/helm/plain.yaml --show-only "templates/$1.yaml" "${@:2}" | sed '/^# Source: /d; /^$/d'
+}
+
+# write FOLDER. The job is not in kubernetes/, so that `kubectl apply -f deploy/kubernetes` does not run it.
+write() {
+    mkdir -p "$1/kubernetes"
+    for template in storage compute proxy; do
+        plain "$template" >"$1/kubernetes/$template.yaml"
+    done
+    plain restore --set restore.enabled=true >"$1/restore-job.yaml"
+}
+
+# refused MESSAGE FLAG…: these values must be refused, with these words.
+refused() {
+    if render "${required[@]}" "${@:2}" >"$scratch/refusal" 2>&1; then fail "not refused: ${*:2}"; fi
+    grep -qF -- "$1" "$scratch/refusal" || fail "${*:2} is refused without '$1': $(cat "$scratch/refusal")"
+}
+
+check_refusals() {
+    refused "'/image'" --set image=
+    refused "'/image'" --set image=quire
+    refused "'/objectStore/url'" --set objectStore.url=
+    refused "'/objectStore/url'" --set objectStore.url=file:///tmp
+    refused "'/objectStore/claim'" --set objectStore.url=file:///objects
+    refused "'replicaCount'" --set replicaCount=3
+    refused "'/storage/replicas'" --set storage.replicas=2
+    refused "'/compute/minReplicas'" --set compute.minReplicas=0
+    refused "'Big_One'" --set groups.Big_One.maxReplicas=2
+    refused "'maxReplica'" --set groups.etl.maxReplica=2
+    refused "'/proxy/sleepAfter'" --set proxy.sleepAfter=soon
+    refused "'/tls/enabled'" --set tls.enabled=no
+    refused "'/networkPolicy/clients/0'" --set-json 'networkPolicy.clients=[{}]'
+    refused "minReplicas is above maxReplicas" --set groups.etl.minReplicas=9
+    refused "all targets are 0" --set compute.targets.queuedQueries=0,compute.targets.runningQueries=0
+    refused "the chart sets hba-file itself" --set proxy.settings.hba-file=/dev/null
+}
+
+check_manifests() {
+    mkdir "$scratch/rendered"
+    render "${required[@]}" >"$scratch/rendered/default.yaml"
+    render --values tests/kubernetes/values.yaml >"$scratch/rendered/test.yaml"
+    render "${required[@]}" --values tests/kubernetes/every-option.yaml >"$scratch/every-option.yaml"
+    # An empty list of names, or of peers, would mean all of them.
+    grep -qF 'resourceNames: ["quire-compute-etl"]' "$scratch/every-option.yaml" || fail "the proxy may scale other groups than those that sleep"
+    if grep -q '^kind: Role' deploy/kubernetes/proxy.yaml; then fail "the proxy has a role although no group sleeps"; fi
+    if grep -A1 -e '- from:$' "$scratch/every-option.yaml" | grep -q -e '\[\]' -e null; then fail "a network policy has a rule without peers"; fi
+    # The validator knows no custom resources.
+    awk 'BEGIN { RS = "---\n" } !/apiVersion: cert-manager/ { printf "---\n%s", $0 }' "$scratch/every-option.yaml" >"$scratch/rendered/options.yaml"
+    for version in "${kubernetes_versions[@]}"; do
+        "$venv/bin/kubernetes-validate" --strict --quiet -k "$version" "$scratch"/rendered/*.yaml deploy/kubernetes/*.yaml deploy/restore-job.yaml
+    done
+}
+
+case ${1:-} in
+write)
+    install_helm
+    write deploy
+    ;;
+check)
+    install_helm
+    install_validator
+    helm lint --strict --quiet "$chart" "${required[@]}"
+    check_refusals
+    write "$scratch"
+    { diff -ru deploy/kubernetes "$scratch/kubernetes" && diff -u deploy/restore-job.yaml "$scratch/restore-job.yaml"; } ||
+        fail "the plain manifests are not current: make manifests"
+    check_manifests
+    ;;
+*) fail "usage: chart.sh check|write" ;;
+esac

@@ -1,0 +1,99 @@
+"""An installation of the chart, and its clients."""
+
+import contextlib
+import json
+import os
+import pathlib
+import re
+import secrets
+import signal
+import subprocess
+from collections.abc import Iterator
+from typing import Any
+
+from clients.servers import Failed
+
+from .commands import PATIENCE_SECONDS, Word, certificate, run, start
+from .control import STATE, add_volume, create, kubectl
+
+ROOT = pathlib.Path(__file__).parents[2]
+NAMESPACE = "database"
+
+
+class Release:
+    def __init__(self, quire: pathlib.Path, out: pathlib.Path) -> None:
+        self.quire = quire
+        self.out = out
+        self.password = secrets.token_hex()
+
+    def install(self) -> None:
+        """Installs as the manual says. From then on psql and pgbench connect to the service, and verify its certificate."""
+        kubectl("create", "namespace", NAMESPACE)
+        kubectl("label", "namespace", NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
+        kubectl("config", "set-context", "--current", f"--namespace={NAMESPACE}")
+        self.add_storage_volumes("first")
+        add_volume("objects", "ReadWriteMany")
+        create("PersistentVolumeClaim", "objects", {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}})
+
+        certs = STATE / "quire-certs"
+        run(self.quire, "admin", "certs", "--dir", certs)
+        for role in ("storage", "compute"):
+            files = [certs / "ca.crt", *certs.glob(f"{role}*")]
+            kubectl("create", "secret", "generic", f"quire-{role}-certs", *(f"--from-file={file}" for file in files))
+        kubectl("create", "secret", "generic", "quire-password", f"--from-literal=password={self.password}")
+        crt, key = certificate(STATE / "quire", "DNS:quire")
+        kubectl("create", "secret", "tls", "quire-tls", f"--cert={crt}", f"--key={key}")
+        self.helm("install")
+
+        address = kubectl("get", "service", "quire", "-o", "jsonpath={.spec.clusterIP}")
+        os.environ.update(PGHOST="quire", PGHOSTADDR=address, PGUSER="quire", PGDATABASE="quire", PGPASSWORD=self.password)
+        os.environ.update(PGSSLMODE="verify-full", PGSSLROOTCERT=str(crt))
+
+    def add_storage_volumes(self, prefix: str) -> None:
+        for number in range(3):
+            add_volume(f"{prefix}-{number}", "ReadWriteOnce")
+
+    def helm(self, verb: str, *settings: str) -> None:
+        options: list[Word] = ["--values", ROOT / "tests/kubernetes/values.yaml", "--wait", f"--timeout={PATIENCE_SECONDS}s"]
+        run("helm", verb, "quire", ROOT / "deploy/helm/quire", *options, *(f"--set={setting}" for setting in settings))
+
+    def pods(self, component: str) -> list[Any]:
+        """Also those that are stopping."""
+        return json.loads(kubectl("get", "pods", "-l", f"app.kubernetes.io/component={component}", "-o", "json"))["items"]
+
+    def sql(self, statement: str, connection: str = "") -> str:
+        return run("psql", "-XAtq", "--dbname", connection, "--command", statement)
+
+    @contextlib.contextmanager
+    def pgbench(self, name: str, *options: Word) -> Iterator["Load"]:
+        """Runs pgbench for as long as the block does. No client may fail."""
+        log = self.out / f"pgbench-{name}.log"
+        load = Load(start(log, "pgbench", "--no-vacuum", "--time=3600", *options), log)
+        yield load
+        load.finish()
+
+    def save_state(self) -> None:
+        """Keeps what a failure needs to be understood. The kubelet has removed the logs of pods that are gone."""
+        (self.out / "objects.log").write_text(kubectl("get", "all,pvc,events", "-o", "wide"))
+        for log in pathlib.Path("/var/log/pods").glob("*/*/*.log"):
+            with contextlib.suppress(FileNotFoundError):
+                (self.out / f"pod-{log.parts[-3].split('_')[1]}-{log.name}").write_bytes(log.read_bytes())
+
+
+class Load:
+    """A running pgbench. After `finish`, `transactions` is how many it has committed."""
+
+    def __init__(self, process: subprocess.Popen[bytes], log: pathlib.Path) -> None:
+        self.process = process
+        self.log = log
+        self.transactions = 0
+
+    def finish(self) -> None:
+        # pgbench takes this signal for the end of its time, and prints its summary.
+        self.process.send_signal(signal.SIGALRM)
+        status = self.process.wait(PATIENCE_SECONDS)
+        output = self.log.read_text()
+        processed = re.search(r"actually processed: ([1-9]\d*)", output)
+        if status != 0 or not processed or "number of failed transactions: 0 " not in output:
+            raise Failed(f"pgbench failed: {output}")
+        self.transactions = int(processed[1])
