@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo upgrade sim random-queries clients applications applications-slice isolation isolation-slice chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -48,7 +48,7 @@ help: ## list the targets
 setup: ## install what is missing: compiler, clang, Rust, psql (apt and rustup)
 	@scripts/setup.sh
 
-setup-tests: ## the same, and what only tests need: pgbench (it comes with a PostgreSQL server) and sysbench
+setup-tests: ## the same, and what only tests need: pgbench (it comes with a PostgreSQL server), sysbench and Chromium
 	@scripts/setup.sh tests
 
 demo: setup release ## build, start a cluster, load TPC-H (SCALE=1 is about 1 GB), run and check the 22 queries, draw a report; KEEP=1 keeps the data
@@ -70,7 +70,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice tests ## all checks: what CI runs
+test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice console tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -166,6 +166,9 @@ manifests: ## write deploy/kubernetes and deploy/restore-job.yaml from the Helm 
 
 kubernetes: setup-tests release ## the Helm chart on a real cluster of one node: install, TPC-H, scale, upgrade under load, restore; needs root and micromamba
 	@PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 python3 -m kubernetes --quire $(BIN) --packages $(CACHE)/clients --out reports/kubernetes
+
+console: setup-tests ## the console of the program that was built last, in headless Chromium
+	@$(TIMED) console scripts/test-console.sh $(BIN)
 
 fuzz: release ## broken input for each parser: SECONDS=400 or CASES= for each of TARGETS= (all); SEED= is the first case's
 	@cd tests && PYTHONPATH=../benches PYTHONDONTWRITEBYTECODE=1 python3 -m fuzz --quire $(BIN) --out $(CURDIR)/reports/fuzz \

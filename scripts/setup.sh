@@ -31,6 +31,7 @@ if [ "${1:-}" = tests ]; then
     # The isolation specs are in PostgreSQL's source package, which dpkg-source unpacks. isolationtester comes with the server.
     ! has apt-get || has dpkg-source || packages+=(dpkg-dev)
     has npm || packages+=(npm) # for eslint and tsc
+    has "${CHROMIUM:-chromium}" || packages+=(chromium) # for the console's tests
 fi
 
 if [ ${#packages[@]} -gt 0 ]; then

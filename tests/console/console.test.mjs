@@ -7,7 +7,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { chromium } from 'playwright-core'
 import { ADMIN, Server } from './server.mjs'
 
-/** @typedef {import('playwright-core').Page} Page */
 /** @typedef {import('./server.mjs').Role} Role */
 
 /** How long anything may take. Only a failing test waits for so long, so it can suit the slowest machine. */
@@ -29,6 +28,10 @@ const SETUP = `
 let server
 /** @type {import('playwright-core').Browser} */
 let browser
+/** @type {import('playwright-core').Page} */
+let page
+/** @type {string[]} errors in the browser's console, dialogs that a script opens, and requests to other origins */
+const complaints = []
 
 /**
  * @param {string} what
@@ -42,48 +45,50 @@ async function until(what, isSo) {
   }
 }
 
-/**
- * Runs a test in a browser session of its own, which begins at the login. It fails at an error in the browser's console, a dialog that a
- * script opens, or a request to another origin.
- * @param {(page: Page) => Promise<void>} test
- * @param {RegExp} [expected] the errors that this test provokes
- */
-async function inBrowser(test, expected) {
+/** All tests use one tab, because a new one costs more than most tests. */
+async function openTab() {
   const context = await browser.newContext({ colorScheme: 'light' })
   context.setDefaultTimeout(PATIENCE_MS)
-  const page = await context.newPage()
-  /** @type {string[]} */
-  const complaints = []
-  page.on('console', (message) => message.type() === 'error' && !expected?.test(message.text()) && complaints.push(message.text()))
+  context.on('request', (request) => request.url().startsWith(`${server.origin}/`) || complaints.push(`a request to ${request.url()}`))
+  page = await context.newPage()
+  page.on('console', (message) => {
+    // The browser asks for an icon by itself, between the tests.
+    if (message.type() === 'error' && !message.location().url.endsWith('/favicon.ico')) complaints.push(message.text())
+  })
   page.on('pageerror', (error) => complaints.push(String(error.stack)))
   page.on('dialog', (dialog) => complaints.push(`a script ran: ${dialog.message()}`) && dialog.dismiss())
-  context.on('request', (request) => request.url().startsWith(`${server.origin}/`) || complaints.push(`a request to ${request.url()}`))
-  try {
-    await page.goto(server.origin)
-    await test(page)
-  } catch (cause) {
-    throw new Error(`${cause}\nThe page reads:\n${await page.locator('body').innerText()}\n${complaints.join('\n')}`, { cause })
-  } finally {
-    await context.close()
-  }
-  assert.deepEqual(complaints, [])
 }
 
 /**
- * @param {Page} page
- * @param {Role} role
+ * Runs a test that begins at the login. It fails at any complaint that it does not expect.
+ * @param {() => Promise<void>} test
+ * @param {RegExp} [expected]
  */
-async function submitLogin(page, { user, password }) {
+async function inBrowser(test, expected) {
+  complaints.length = 0
+  try {
+    await page.goto(server.origin)
+    await test()
+  } catch (error) {
+    assert.fail(`${error}\nThe page reads:\n${await page.locator('body').innerText()}\n${complaints.join('\n')}`)
+  } finally {
+    await page.context().setOffline(false)
+    // A file without scripts, so that no refresh is under way when the login is forgotten.
+    await page.goto(`${server.origin}/console/icon.svg`)
+    await page.evaluate('sessionStorage.clear(); localStorage.clear()')
+  }
+  assert.deepEqual(complaints.filter((text) => !expected?.test(text)), [])
+}
+
+/** @param {Role} role */
+async function submitLogin({ user, password }) {
   await page.getByLabel('Role', { exact: true }).fill(user)
   await page.getByLabel('Password').fill(password)
   await page.keyboard.press('Enter')
 }
 
-/**
- * @param {Page} page
- * @param {string} name
- */
-async function go(page, name) {
+/** @param {string} name */
+async function go(name) {
   await page.getByRole('navigation').getByRole('link', { name }).click()
   await page.getByRole('heading', { level: 1, name, exact: true }).waitFor()
 }
@@ -92,40 +97,33 @@ async function go(page, name) {
  * The same as `inBrowser`, logged in and on a page.
  * @param {Role} role
  * @param {string} name
- * @param {(page: Page) => Promise<void>} test
+ * @param {() => Promise<void>} test
  * @param {RegExp} [expected]
  */
 function onPage(role, name, test, expected) {
-  return inBrowser(async (page) => {
-    await submitLogin(page, role)
-    await go(page, name)
-    await test(page)
+  return inBrowser(async () => {
+    await submitLogin(role)
+    await go(name)
+    await test()
   }, expected)
 }
 
 /**
  * The rows below the header of the table in a card.
- * @param {Page} page
  * @param {string} name
  */
-function rows(page, name) {
+function rows(name) {
   return page.getByRole('region', { name, exact: true }).locator('tbody tr')
 }
 
-/**
- * @param {Page} page
- * @param {string} text
- */
-async function runInEditor(page, text, button = 'Run') {
+/** @param {string} text */
+async function runInEditor(text, button = 'Run') {
   await page.getByRole('textbox', { name: 'SQL' }).fill(text)
   await page.getByRole('button', { name: button }).click()
 }
 
-/**
- * @param {Page} page
- * @param {string} text
- */
-function alerted(page, text) {
+/** @param {string} text */
+function alerted(text) {
   return page.getByRole('alert').filter({ hasText: text }).waitFor()
 }
 
@@ -166,11 +164,8 @@ async function authorization(role) {
   return { Authorization: `Bearer ${(await post('login', { ...role, database: 'quire' })).answer.token}` }
 }
 
-/**
- * @param {Page} page
- * @returns {Promise<{Authorization: string}>}
- */
-async function authorizationOf(page) {
+/** @returns {Promise<{Authorization: string}>} */
+async function authorizationOf() {
   return { Authorization: `Bearer ${await page.evaluate('JSON.parse(sessionStorage.login).token')}` }
 }
 
@@ -178,6 +173,7 @@ describe('the console', () => {
   before(async () => {
     server = await Server.launch(process.env.QUIRE ?? 'quire')
     browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu', '--disable-quic'] })
+    await openTab()
     await until('the server is ready', () => server.isReady())
     await server.psql(SETUP)
   })
@@ -190,16 +186,16 @@ describe('the console', () => {
   it('is named by quire dev', () => assert.ok(server.log.includes(`${server.origin}/console`), server.log))
 
   it('refuses a wrong password, takes the right one, and forgets it at logout', () =>
-    inBrowser(async (page) => {
-      await submitLogin(page, { ...ADMIN, password: 'wrong' })
-      await alerted(page, '28P01')
+    inBrowser(async () => {
+      await submitLogin({ ...ADMIN, password: 'wrong' })
+      await alerted('28P01')
       assert.equal(await page.getByRole('navigation').count(), 0)
 
-      await submitLogin(page, ADMIN)
+      await submitLogin(ADMIN)
       await page.getByRole('heading', { name: 'Cluster' }).waitFor()
       await page.reload()
       await page.getByRole('heading', { name: 'Cluster' }).waitFor()
-      const token = await authorizationOf(page)
+      const token = await authorizationOf()
       assert.deepEqual(await page.context().cookies(), [])
 
       await page.getByRole('button', { name: 'Log out' }).click()
@@ -208,15 +204,15 @@ describe('the console', () => {
     }, /status of 401/))
 
   it('shows the cluster: nodes, and plots that the keyboard reads, in both themes', () =>
-    onPage(ADMIN, 'Cluster', async (page) => {
-      await rows(page, 'Compute nodes').filter({ hasText: 'ready' }).nth(1).waitFor()
+    onPage(ADMIN, 'Cluster', async () => {
+      await rows('Compute nodes').filter({ hasText: 'ready' }).nth(1).waitFor()
       await page.getByText('3 of 3 up').waitFor()
-      await rows(page, 'Storage nodes').filter({ hasText: 'leader' }).waitFor()
+      await rows('Storage nodes').filter({ hasText: 'leader' }).waitFor()
 
       const plot = page.getByRole('figure').filter({ hasText: 'Compute nodes' })
       await plot.getByText('2', { exact: true }).and(plot.locator('b')).waitFor()
       assert.match((await plot.locator('.stroke').getAttribute('d')) ?? '', /^M[\d., LM]+$/)
-      await plot.getByRole('img').focus()
+      await plot.getByRole('img', { name: 'over time' }).focus()
       await page.keyboard.press('ArrowLeft')
       await plot.locator('time').waitFor()
 
@@ -228,8 +224,8 @@ describe('the console', () => {
 
   it('cancels a statement that runs on another node', async () => {
     const { ended } = await startSleeper('to_be_cancelled')
-    await onPage(ADMIN, 'Activity', async (page) => {
-      await rows(page, 'Busy sessions').filter({ hasText: 'to_be_cancelled' }).filter({ hasText: 'PgSleep' }).getByRole('button').click()
+    await onPage(ADMIN, 'Activity', async () => {
+      await rows('Busy sessions').filter({ hasText: 'to_be_cancelled' }).filter({ hasText: 'PgSleep' }).getByRole('button').click()
       await page.getByRole('dialog').getByRole('button', { name: 'Cancel statement' }).click()
       await page.getByRole('status').filter({ hasText: 'was told to cancel' }).waitFor()
       assert.match(await ended, /57014/)
@@ -239,9 +235,9 @@ describe('the console', () => {
   it('adds up the statements of all nodes by their shape', async () => {
     await server.psql('SELECT note AS by_shape FROM orders WHERE id = 1', { node: 0 })
     await server.psql('SELECT note AS by_shape FROM orders WHERE id = 2', { node: 1 })
-    await onPage(ADMIN, 'Statements', async (page) => {
+    await onPage(ADMIN, 'Statements', async () => {
       await page.getByRole('searchbox').fill('by_shape')
-      await rows(page, 'By shape').filter({ has: page.locator('td:nth-child(3)', { hasText: /^2$/ }) }).getByRole('link').click()
+      await rows('By shape').filter({ has: page.locator('td:nth-child(3)', { hasText: /^2$/ }) }).getByRole('link').click()
       await page.getByRole('region', { name: 'Text' }).getByText('AS by_shape FROM orders').waitFor()
     })
   })
@@ -249,47 +245,48 @@ describe('the console', () => {
   it('shows the plan of a slow query', async () => {
     // It sleeps, since no amount of work is slow on every machine.
     await server.psql('SELECT max(note) AS profiled, pg_sleep(0.2) FROM orders')
-    await onPage(ADMIN, 'Profiles', async (page) => {
+    await onPage(ADMIN, 'Profiles', async () => {
       await page.getByRole('link', { name: 'AS profiled' }).click()
-      await rows(page, 'Plan').filter({ hasText: 'orders' }).filter({ hasText: '1,500' }).waitFor()
+      await rows('Plan').filter({ hasText: 'orders' }).waitFor()
+      assert.equal(await rows('Plan').first().locator('td').nth(1).innerText(), '1')
     })
   })
 
   it('runs, explains and stops SQL', () =>
-    onPage(ADMIN, 'SQL', async (page) => {
+    onPage(ADMIN, 'SQL', async () => {
       await page.getByRole('textbox', { name: 'SQL' }).fill('SELECT 6 * 7 AS answer, NULL AS nothing')
       await page.keyboard.press('Control+Enter')
-      await rows(page, 'Result').waitFor()
-      assert.deepEqual(await rows(page, 'Result').locator('td').allTextContents(), ['42', 'NULL'])
+      await rows('Result').waitFor()
+      assert.deepEqual(await rows('Result').locator('td').allTextContents(), ['42', 'NULL'])
 
-      await runInEditor(page, 'SELECT * FROM orders')
+      await runInEditor('SELECT * FROM orders')
       await page.getByText('Only the first 1,000 rows').waitFor()
-      await runInEditor(page, 'SELECT * FROM nowhere')
-      await alerted(page, '42P01')
+      await runInEditor('SELECT * FROM nowhere')
+      await alerted('42P01')
 
-      await runInEditor(page, 'SELECT max(note) FROM orders;', 'Explain')
+      await runInEditor('SELECT max(note) FROM orders;', 'Explain')
       await page.getByRole('region', { name: 'Plan' }).getByText('orders').waitFor()
-      await runInEditor(page, 'SELECT 1; DELETE FROM orders', 'Explain')
-      await alerted(page, 'one statement')
+      await runInEditor('SELECT 1; DELETE FROM orders', 'Explain')
+      await alerted('one statement')
       assert.equal(await server.psql('SELECT count(*) FROM orders'), '1500')
 
-      await runInEditor(page, 'SELECT pg_sleep(600) AS to_be_stopped')
+      await runInEditor('SELECT pg_sleep(600) AS to_be_stopped')
       await until('the statement runs', async () => (await pidsRunning('to_be_stopped')) !== '')
       await page.getByRole('button', { name: 'Stop', exact: true }).click()
-      await alerted(page, 'Stopped')
+      await alerted('Stopped')
       await until('the statement has ended', async () => (await pidsRunning('to_be_stopped')) === '')
     }))
 
   it('lists tables and their columns', () =>
-    onPage(ADMIN, 'Tables', async (page) => {
-      await rows(page, 'Who keeps earlier points').filter({ hasText: 'history' }).waitFor()
-      await rows(page, 'All tables').filter({ hasText: '1,500' }).getByRole('link', { name: 'orders' }).click()
-      await rows(page, 'Columns').first().waitFor()
-      assert.deepEqual(await rows(page, 'Columns').locator('td').allTextContents(), ['id', 'bigint', 'not null', 'note', 'text', 'allowed'])
+    onPage(ADMIN, 'Tables', async () => {
+      await rows('Who keeps earlier points').filter({ hasText: 'history' }).waitFor()
+      await rows('All tables').filter({ hasText: '1,500' }).getByRole('link', { name: 'orders' }).click()
+      await rows('Columns').first().waitFor()
+      assert.deepEqual(await rows('Columns').locator('td').allTextContents(), ['id', 'bigint', 'not null', 'note', 'text', 'allowed'])
     }))
 
   it('shows a table named like a script tag as text', () =>
-    onPage(ADMIN, 'Tables', async (page) => {
+    onPage(ADMIN, 'Tables', async () => {
       /** @param {import('playwright-core').Locator} shown */
       async function isText(shown) {
         await shown.first().waitFor()
@@ -304,57 +301,57 @@ describe('the console', () => {
       await page.getByRole('button', { name: 'Run' }).click()
       await isText(page.locator('th', { hasText: IMAGE }))
       await isText(page.getByRole('cell', { name: IMAGE }))
-      await runInEditor(page, `SELECT '${IMAGE}'::int`)
+      await runInEditor(`SELECT '${IMAGE}'::int`)
       await isText(page.getByRole('alert').getByText(IMAGE))
 
-      await go(page, 'Statements')
+      await go('Statements')
       await isText(page.getByRole('link', { name: '<script>alert(' }))
     }))
 
   it('shows a role only what it may see, and lets it do only what it may', async () => {
     await server.psql('SELECT count(*) AS confidential, pg_sleep(0.2) FROM salaries')
     const { pid, ended } = await startSleeper('confidential')
-    await onPage(READER, 'Cluster', async (page) => {
-      await rows(page, 'Storage nodes').first().waitFor()
+    await onPage(READER, 'Cluster', async () => {
+      await rows('Storage nodes').first().waitFor()
       assert.doesNotMatch(await page.getByRole('region', { name: 'Storage nodes' }).innerText(), /127\.0\.0\.1/)
 
-      await go(page, 'Activity')
+      await go('Activity')
       await page.getByRole('button', { name: 'All', exact: true }).click()
-      await rows(page, 'All sessions').filter({ hasText: String(pid) }).filter({ hasText: 'hidden' }).waitFor()
-      const token = await authorizationOf(page)
+      await rows('All sessions').filter({ hasText: String(pid) }).filter({ hasText: 'hidden' }).waitFor()
+      const token = await authorizationOf()
       for (const name of ['activity', 'statements', 'profiles']) {
         const { status, answer } = await post('view', { name }, token)
         assert.equal(status, 200, name)
         assert.doesNotMatch(JSON.stringify(answer), /confidential|salaries/, name)
       }
       assert.equal((await post('cancel', { pid }, token)).answer.error?.code, '42501')
-      for (const name of ['Statements', 'Profiles', 'Tables']) await go(page, name)
-      await page.getByRole('link', { name: 'orders' }).waitFor()
+      for (const name of ['Statements', 'Profiles', 'Tables']) await go(name)
+      assert.deepEqual(await rows('All tables').getByRole('link').allTextContents(), ['orders'])
       await page.getByText('shown to members of pg_read_all_stats').waitFor()
 
-      await go(page, 'SQL')
-      await runInEditor(page, 'SELECT current_user, count(*) FROM orders')
-      await rows(page, 'Result').filter({ hasText: 'reader' }).filter({ hasText: '1500' }).waitFor()
-      await runInEditor(page, 'SELECT * FROM salaries')
-      await alerted(page, '42501')
-      await runInEditor(page, 'SET SESSION AUTHORIZATION quire')
-      await alerted(page, 'session authorization')
+      await go('SQL')
+      await runInEditor('SELECT current_user, count(*) FROM orders')
+      await rows('Result').filter({ hasText: 'reader' }).filter({ hasText: '1500' }).waitFor()
+      await runInEditor('SELECT * FROM salaries')
+      await alerted('42501')
+      await runInEditor('SET SESSION AUTHORIZATION quire')
+      await alerted('session authorization')
     })
     assert.equal(await server.psql(`SELECT pg_cancel_backend(${pid})`), 't')
     assert.match(await ended, /57014/)
   })
 
   it('says when the server does not answer, recovers, and asks for a login when that has ended', () =>
-    onPage(ADMIN, 'Activity', async (page) => {
+    onPage(ADMIN, 'Activity', async () => {
       await page.getByRole('searchbox').fill('typed before')
       await page.context().setOffline(true)
-      await alerted(page, 'does not answer')
+      await alerted('does not answer')
       await page.context().setOffline(false)
       await page.getByRole('alert').waitFor({ state: 'detached' })
       assert.equal(await page.locator(':focus').inputValue(), 'typed before')
 
-      await post('logout', {}, await authorizationOf(page))
-      await alerted(page, 'Log in again')
+      await post('logout', {}, await authorizationOf())
+      await alerted('Log in again')
     }, /ERR_INTERNET_DISCONNECTED|status of 401/))
 
   it('refuses requests without a token, and those of other sites', async () => {

@@ -106,7 +106,7 @@ function plots(samples) {
     { title: 'Compute nodes', format: rough, scale: 'count', lines: [{ name: '', values: levels('nodes') }] },
     { title: 'Errors', format: rough, lines: [{ name: 'a second', values: rates('errors'), tone: 'bad' }] },
     { title: 'Sessions', format: rough, scale: 'count', lines: [{ name: '', values: levels('sessions') }] },
-    { title: 'Memory', format: bytes, scale: 'bytes', lines: [{ name: '', values: levels('memory_bytes') }] },
+    { title: 'Memory', format: bytes, scale: 'bytes', lines: [{ name: 'of pages and queries', values: levels('memory_bytes') }] },
     { title: 'Cache hits', format: percent, scale: 'share', lines: [{ name: 'of pages', values: over(hitShare) }] },
   ]
 }

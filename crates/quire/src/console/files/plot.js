@@ -60,7 +60,7 @@ export class Timeline {
 function ceiling({ lines, scale }) {
   if (scale === 'share') return 1
   const highest = Math.max(0, ...lines.flatMap((line) => line.values).filter(Number.isFinite)) || 1
-  if (scale === 'bytes') return 2 ** Math.ceil(Math.log2(Math.max(highest, 2)))
+  if (scale === 'bytes') return 2 ** Math.ceil(Math.log2(Math.max(highest, 2 ** 21)))
   if (scale === 'count' && highest < 10) return 2 * Math.floor(highest / 2) + 2
   const power = 10 ** Math.floor(Math.log10(highest))
   return power * ([1, 2, 3, 4, 6, 8].find((factor) => factor * power >= highest) ?? 10)
