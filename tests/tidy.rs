@@ -46,7 +46,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-segment",
         ],
     ),
-    ("quire-pg", 4, &["quire-kit", "quire-sql"]),
+    ("quire-pg", 4, &["quire-kit", "quire-link", "quire-client", "quire-sql"]),
     (
         "quire",
         5,

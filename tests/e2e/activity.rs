@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, lines};
+use quire_tests::{Quire, lines, until_lines};
 use tokio_postgres::Client;
 
 use crate::raw::{Raw, field, message, query, values};
@@ -132,18 +132,6 @@ async fn a_session_ends_itself_and_one_whose_client_does_not_read() -> Result<()
     Ok(())
 }
 
-/// Asks until the answer is that one.
-async fn answers(watcher: &Client, sql: &str, expected: &[&str]) -> Result<()> {
-    let mut last = vec![];
-    let found = tokio::time::timeout(PATIENCE, async {
-        while last != expected {
-            last = lines(watcher, sql).await?;
-        }
-        anyhow::Ok(())
-    });
-    found.await.with_context(|| format!("{sql} gives {last:?}, not {expected:?}"))?
-}
-
 #[tokio::test]
 async fn others_see_how_far_a_copy_and_an_index_have_come() -> Result<()> {
     let quire = Quire::dev().await?;
@@ -154,7 +142,7 @@ async fn others_see_how_far_a_copy_and_an_index_have_come() -> Result<()> {
     client.write(&query("COPY t FROM STDIN")).await?;
     client.until(b'G').await?;
     client.write(&message(b'd', &[b"1\n2\n30\n"])).await?;
-    answers(&watcher, copies, &[&format!("{pid} t COPY FROM 7 3")]).await?;
+    until_lines(&watcher, copies, &[&format!("{pid} t COPY FROM 7 3")]).await?;
     client.write(&message(b'c', &[])).await?;
     client.until(b'Z').await?;
     ensure!(lines(&watcher, copies).await?.is_empty());
@@ -167,7 +155,7 @@ async fn others_see_how_far_a_copy_and_an_index_have_come() -> Result<()> {
         .await?;
     let indexes = "SELECT concat_ws(' ', relid::regclass, command, tuples_done, tuples_total) FROM pg_stat_progress_create_index";
     client.write(&query("CREATE UNIQUE INDEX ON t (slow(a)) NULLS NOT DISTINCT")).await?;
-    answers(&watcher, indexes, &["t CREATE INDEX 3 3"]).await?;
+    until_lines(&watcher, indexes, &["t CREATE INDEX 3 3"]).await?;
     ensure!(told(&watcher, "pg_cancel_backend($1)", pid).await?);
     client.until(b'Z').await?;
     ensure!(lines(&watcher, indexes).await?.is_empty());
@@ -189,12 +177,12 @@ async fn the_use_of_tables_and_indexes_is_counted() -> Result<()> {
         client.batch_execute(sql).await?;
     }
     let tables = "SELECT concat_ws(' ', seq_scan, seq_tup_read, idx_scan, idx_tup_fetch, n_tup_ins, n_tup_upd, n_tup_del, n_live_tup, n_dead_tup) FROM pg_stat_user_tables";
-    answers(&client, tables, &["1 20000 3 7 20000 1 1 19999 2"]).await?;
+    until_lines(&client, tables, &["1 20000 3 7 20000 1 1 19999 2"]).await?;
     let indexes = "SELECT concat_ws(' ', indexrelname, idx_scan, idx_tup_read) FROM pg_stat_user_indexes ORDER BY 1";
-    answers(&client, indexes, &["by_k 1 5", "t_pkey 2 2"]).await?;
-    answers(&client, "SELECT heap_blks_read + heap_blks_hit > 0 FROM pg_statio_user_tables", &["t"]).await?;
+    until_lines(&client, indexes, &["by_k 1 5", "t_pkey 2 2"]).await?;
+    until_lines(&client, "SELECT heap_blks_read + heap_blks_hit > 0 FROM pg_statio_user_tables", &["t"]).await?;
     client.batch_execute("SELECT pg_stat_reset()").await?;
-    answers(&client, tables, &["0 0 0 0 0 0 0 19999 2"]).await
+    until_lines(&client, tables, &["0 0 0 0 0 0 0 19999 2"]).await
 }
 
 /// Where that plan fails, each run is made by itself, and no answer tells.
@@ -204,8 +192,8 @@ async fn the_runs_of_a_subquery_read_their_table_once() -> Result<()> {
     let client = quire.connect().await?;
     client.batch_execute("CREATE TABLE t AS SELECT i AS id, i % 50 AS k FROM generate_series(1, 1000) AS s(i)").await?;
     let last = "SELECT sum(id) FROM generate_series(0, 49) AS g, LATERAL (SELECT id FROM t WHERE k = g ORDER BY id DESC LIMIT 2) AS l";
-    answers(&client, last, &["95050"]).await?;
-    answers(&client, "SELECT seq_scan FROM pg_stat_user_tables", &["1"]).await
+    until_lines(&client, last, &["95050"]).await?;
+    until_lines(&client, "SELECT seq_scan FROM pg_stat_user_tables", &["1"]).await
 }
 
 #[tokio::test]

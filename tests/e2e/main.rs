@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod activity;
+mod admission;
 mod advisory_locks;
 mod archive;
 mod arrivals;
@@ -43,9 +44,11 @@ mod open_files;
 mod ordered_grouping;
 mod ordered_sequences;
 mod passwords;
+mod peers;
 mod pg_dump;
 mod pgbench;
 mod plans;
+mod proxy;
 mod psql;
 mod psql_golden;
 mod query_strings;

@@ -16,7 +16,7 @@ const EXPIRES: &str = "quire_node_certificate_expires_seconds";
 const DAY: u64 = 86_400;
 
 /// `quire admin certs` into a directory.
-async fn certificates(dir: &str, cluster: &str) -> Result<()> {
+pub(crate) async fn certificates(dir: &str, cluster: &str) -> Result<()> {
     let ran = program::run(&["admin", "certs", "--dir", dir, "--cluster", cluster]).await?;
     ensure!(ran.code == Some(0), "{ran:?}");
     Ok(())
@@ -31,7 +31,7 @@ async fn status(cluster: &Cluster, dir: &str, name: &str) -> Result<Ran> {
 }
 
 /// A cluster whose nodes have the certificates of a directory.
-fn cluster_with(dir: &str) -> ClusterBuilder {
+pub(crate) fn cluster_with(dir: &str) -> ClusterBuilder {
     let mut cluster = Cluster::builder().compute_nodes(1);
     for (flag, file) in [("--node-ca", "ca.crt"), ("--node-cert", "storage-{node}.crt"), ("--node-key", "storage-{node}.key")] {
         cluster = cluster.storage_flag(flag, &format!("{dir}/{file}"));

@@ -3,7 +3,9 @@
 Input may be refused. A finding is a panic, a process that ends wrongly, or no answer.
 """
 
+import http.client
 import http.server
+import json
 import pathlib
 import random
 import socket
@@ -17,8 +19,9 @@ from clients.servers import Failed
 from cluster import Process, free_ports, running  # benches/cluster.py
 
 from .mutation import mutated
-from .targets import Case
-from .wire import ANSWER_SECONDS_MAX, HOST, Silence
+from .samples import TABLES
+from .targets import Case, messages
+from .wire import ANSWER_SECONDS_MAX, HOST, Connection, Silence, message
 
 # Takes the program, an empty directory, and the log that is searched for panics.
 Target = Callable[[pathlib.Path, pathlib.Path, pathlib.Path], AbstractContextManager[Case]]
@@ -220,8 +223,80 @@ def credentials_files(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path
             store.shutdown()
 
 
+@contextmanager
+def proxied_cluster(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[int]:
+    """Runs `quire dev` and a proxy. Gives the proxy's Postgres port; its peer port and its HTTP port are the next two."""
+    port = free_ports(6)
+    storage = f"{HOST}:{port + 4}"
+    dev = [quire, "dev", "--data-dir", work / "data", "--storage-nodes", 1, "--listen", f"{HOST}:{port + 3}", "--storage-listen", storage]
+    proxy = [quire, "proxy", "--storage", storage, "--listen", f"{HOST}:{port}", "--peer-listen", f"{HOST}:{port + 1}"]
+    with serving(dev, port + 5, log), serving(proxy, port + 2, log):
+        yield port
+
+
+@contextmanager
+def proxied_messages(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    """The cases of the target `messages`, through a proxy."""
+    with proxied_cluster(quire, work, log) as port:
+        if errors := Connection(port, ANSWER_SECONDS_MAX).run(TABLES).errors:
+            raise Failed(f"the tables cannot be made: {errors}")
+        yield messages(lambda: Connection(port, ANSWER_SECONDS_MAX))
+
+
+@contextmanager
+def peer_sessions(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    """The beginning of a relayed session on the peer port, without the node's token. No session may be opened."""
+    hello = b'H{"token":"","user":"quire","database":"quire","parameters":[["a","b"]],"client":"127.0.0.1:1","secret":[1],"entries":1}'
+    state = message(b"x", b"Sidentity\0{}")
+    with proxied_cluster(quire, work, log) as port:
+
+        def run(rng: random.Random) -> tuple[bytes, str | None]:
+            whole = message(b"x", hello) + state
+            sent = mutated(whole, [whole], rng) if rng.random() < 0.3 else message(b"x", mutated(hello, [hello], rng)) + state
+            return sent, "a session was opened" if exchange(port + 1, sent).startswith(b"x") else None
+
+        if b"the token is not this node's" not in (answer := exchange(port + 1, message(b"x", hello))):
+            raise Failed(f"the unchanged beginning is not read: {answer!r}")
+        yield run
+
+
+@contextmanager
+def console_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    """The JSON of the console's calls, from a browser that has logged in."""
+    calls = {
+        "login": b'{"user":"quire","password":"","database":"quire"}',
+        "view": b'{"name":"columns","id":"1259"}',
+        "cancel": b'{"pid":1}',
+        "sql": b'{"sql":"SELECT 1; SHOW timezone"}',
+    }
+    with proxied_cluster(quire, work, log) as port:
+
+        def call(name: str, body: bytes, token: str) -> tuple[int, bytes]:
+            connection = http.client.HTTPConnection(HOST, port + 2, timeout=ANSWER_SECONDS_MAX)
+            try:
+                connection.request("POST", f"/console/api/{name}", body, {"Content-Type": "application/json", "Authorization": f"Bearer {token}"})
+                answer = connection.getresponse()
+                return answer.status, answer.read()
+            except TimeoutError as error:
+                raise Silence from error
+            finally:
+                connection.close()
+
+        def run(rng: random.Random) -> tuple[bytes, str | None]:
+            token = json.loads(call("login", calls["login"], "")[1])["token"]
+            name = rng.choice(list(calls))
+            body = mutated(calls[name], list(calls.values()), rng)
+            status, answer = call(name, body, token)
+            return body, f"{name}: status {status}: {answer!r}" if status >= 500 or b'"XX000"' in answer else None
+
+        yield run
+
+
 STANDALONE_TARGETS: dict[str, Target] = {
     "client-certificates": client_certificates,
     "unencrypted-calls": unencrypted_calls,
     "credentials-files": credentials_files,
+    "proxied-messages": proxied_messages,
+    "peer-sessions": peer_sessions,
+    "console-calls": console_calls,
 }

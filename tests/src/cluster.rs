@@ -19,6 +19,8 @@ pub struct Cluster {
     spare: VecDeque<StorageProcess>,
     compute: Vec<Process>,
     compute_listen: SocketAddr,
+    proxies: Vec<Process>,
+    proxy_listen: SocketAddr,
     /// The highest number that a storage node had.
     last_number: u64,
     // Dropped last: the processes have open files in one and open ports in the others.
@@ -46,9 +48,11 @@ pub struct ClusterBuilder {
     storage_nodes: u16,
     spare_nodes: u16,
     compute_nodes: u16,
+    proxies: u16,
     object_store: Option<String>,
     storage_flags: Vec<String>,
     compute_flags: Vec<String>,
+    proxy_flags: Vec<String>,
     environment: Vec<(String, String)>,
     allowed: Vec<String>,
     program: Option<PathBuf>,
@@ -80,6 +84,12 @@ impl ClusterBuilder {
         self
     }
 
+    /// Proxies in front of the compute nodes.
+    pub fn proxies(mut self, count: u16) -> Self {
+        self.proxies = count;
+        self
+    }
+
     /// The object store's URL; a directory beside the others when not given.
     pub fn object_store(mut self, url: &str) -> Self {
         self.object_store = Some(url.to_string());
@@ -92,7 +102,13 @@ impl ClusterBuilder {
         self
     }
 
-    /// A flag of every compute node.
+    /// A flag of every proxy.
+    pub fn proxy_flag(mut self, name: &str, value: &str) -> Self {
+        self.proxy_flags.extend([name.to_string(), value.to_string()]);
+        self
+    }
+
+    /// A flag of every compute node; `{node}` in its value is the node's number.
     pub fn compute_flag(mut self, name: &str, value: &str) -> Self {
         self.compute_flags.extend([name.to_string(), value.to_string()]);
         self
@@ -153,8 +169,7 @@ impl ClusterBuilder {
                 ("--cache-disk", "1GiB".into()),
                 ("--touch-memory", "0".into()),
             ];
-            let given: Vec<String> = self.storage_flags.iter().map(|flag| flag.replace("{node}", &(i + 1).to_string())).collect();
-            Process::new(&name, arguments("storage", ours, &given), &self.environment, http, dir.path())
+            Process::new(&name, arguments("storage", ours, &numbered(&self.storage_flags, i)), &self.environment, http, dir.path())
         });
         let processes: Vec<Process> = storage.collect();
         let mut links = links.into_iter();
@@ -179,17 +194,29 @@ impl ClusterBuilder {
                 ("--touch-memory", "0".into()),
                 ("--memory-limit", "1GiB".into()),
             ];
-            Process::new(&name, arguments("compute", ours, &self.compute_flags), &self.environment, http, dir.path())
+            Process::new(&name, arguments("compute", ours, &numbered(&self.compute_flags, i)), &self.environment, http, dir.path())
         });
         let compute: Vec<Process> = compute.collect();
+        let (proxy_listen, proxy_http) = (link_ports.take(self.proxies)?, link_ports.take(self.proxies)?);
+        let proxies = (0..self.proxies).map(|i| {
+            let (name, listen, http) = (format!("proxy-{}", i + 1), ports::nth(proxy_listen, i), ports::nth(proxy_http, i));
+            let ours = [("--storage", addresses.join(",")), ("--listen", listen.to_string()), ("--http", http.to_string())];
+            Process::new(&name, arguments("proxy", ours, &numbered(&self.proxy_flags, i)), &self.environment, http, dir.path())
+        });
+        let proxies: Vec<Process> = proxies.collect();
 
         let last_number = storage_processes.into();
-        let mut cluster = Cluster { storage, spare, compute, compute_listen, last_number, dir, _ports: [ports, link_ports] };
+        let mut cluster =
+            Cluster { storage, spare, compute, compute_listen, proxies, proxy_listen, last_number, dir, _ports: [ports, link_ports] };
         self.allowed.iter().for_each(|text| cluster.allow_log(text));
         cluster.processes().for_each(|process| process.set_program(self.program.clone()));
         cluster.restart_all().await?;
         Ok(cluster)
     }
+}
+
+fn numbered(flags: &[String], node: u16) -> Vec<String> {
+    flags.iter().map(|flag| flag.replace("{node}", &(node + 1).to_string())).collect()
 }
 
 fn arguments<const N: usize>(command: &str, ours: [(&str, String); N], given: &[String]) -> Vec<std::ffi::OsString> {
@@ -209,9 +236,11 @@ impl Cluster {
             storage_nodes: 3,
             spare_nodes: 0,
             compute_nodes: 2,
+            proxies: 0,
             object_store: None,
             storage_flags: vec![],
             compute_flags: vec![],
+            proxy_flags: vec![],
             environment: vec![],
             allowed: vec![],
             program: None,
@@ -281,6 +310,16 @@ impl Cluster {
         &mut self.compute[node]
     }
 
+    /// A proxy, from 0.
+    pub fn proxy(&mut self, proxy: usize) -> &mut Process {
+        &mut self.proxies[proxy]
+    }
+
+    /// A proxy's `host:port`, from 0.
+    pub fn proxy_address(&self, proxy: u16) -> String {
+        ports::nth(self.proxy_listen, proxy).to_string()
+    }
+
     /// Every compute node's `host:port`.
     pub fn addresses(&self) -> Vec<String> {
         (0..self.compute.len() as u16).map(|i| ports::nth(self.compute_listen, i).to_string()).collect()
@@ -335,9 +374,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGTERM to every process that runs, compute first; each must end with 0 and have nothing untoward in its log.
+    /// SIGTERM to every process that runs, storage last; each must end with 0 and have nothing untoward in its log.
     pub async fn stop(&mut self) -> Result<()> {
-        for process in self.compute.iter_mut().chain(self.storage.iter_mut().map(|node| &mut node.process)) {
+        for process in self.proxies.iter_mut().chain(&mut self.compute).chain(self.storage.iter_mut().map(|node| &mut node.process)) {
             if process.is_running() {
                 process.stop().await?;
             }
@@ -346,7 +385,7 @@ impl Cluster {
     }
 
     fn processes(&mut self) -> impl Iterator<Item = &mut Process> {
-        self.storage.iter_mut().map(|node| &mut node.process).chain(&mut self.compute)
+        self.storage.iter_mut().map(|node| &mut node.process).chain(&mut self.compute).chain(&mut self.proxies)
     }
 }
 

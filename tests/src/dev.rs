@@ -179,7 +179,7 @@ impl Quire {
 
     /// A client of another database.
     pub async fn connect_in(&self, node: usize, database: &str) -> Result<Client> {
-        connect_in(self.compute.get(node).context("there is no such compute node")?, database).await
+        connect_with(self.compute.get(node).context("there is no such compute node")?, &format!("dbname={database}")).await
     }
 
     /// The process, for its log and its metrics.
@@ -224,13 +224,13 @@ fn unpack(archive: &Path, into: &Path) -> Result<()> {
 
 /// A client of the superuser in the first database.
 pub async fn connect(address: &str) -> Result<Client> {
-    connect_in(address, "quire").await
+    connect_with(address, "").await
 }
 
-/// Its connection has a task of its own.
-async fn connect_in(address: &str, database: &str) -> Result<Client> {
+/// A client with further settings, such as `user=guest`. Its connection has a task of its own.
+pub async fn connect_with(address: &str, settings: &str) -> Result<Client> {
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
-    let config = format!("host={host} port={port} user=quire dbname={database}");
+    let config = format!("host={host} port={port} user=quire dbname=quire {settings}");
     let (client, connection) = tokio_postgres::connect(&config, NoTls).await.with_context(|| format!("cannot connect to {address}"))?;
     tokio::spawn(async move {
         // Tests that kill the server see it in their own calls.

@@ -10,7 +10,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod dev;
-pub use dev::{Quire, QuireBuilder, connect};
+pub use dev::{Quire, QuireBuilder, connect, connect_with};
 
 mod cluster;
 pub use cluster::{Cluster, ClusterBuilder};
@@ -44,7 +44,7 @@ mod random;
 pub use random::Random;
 
 mod lines;
-pub use lines::lines;
+pub use lines::{lines, sqlstate, until_lines};
 
 mod blocked;
 pub use blocked::{Blocked, blocked};

@@ -1,5 +1,11 @@
-use anyhow::{Context, Result};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
 use tokio_postgres::{Client, SimpleQueryMessage};
+
+/// A cluster comes to the state that a test waits for within this time, unless it hangs.
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The rows of a query as `psql -At -P null=NULL` prints them.
 pub async fn lines(client: &Client, sql: &str) -> Result<Vec<String>> {
@@ -9,4 +15,25 @@ pub async fn lines(client: &Client, sql: &str) -> Result<Vec<String>> {
         _ => None,
     };
     Ok(messages.iter().filter_map(line).collect())
+}
+
+/// Runs a query again and again until it gives these [`lines`].
+pub async fn until_lines(client: &Client, sql: &str, expected: &[&str]) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let got = lines(client, sql).await?;
+        if got == expected {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < PATIENCE, "{sql} gives {got:?}, not {expected:?}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The SQLSTATE with which a statement fails.
+pub async fn sqlstate(client: &Client, sql: &str) -> Result<String> {
+    match client.simple_query(sql).await {
+        Ok(_) => bail!("{sql}: no error"),
+        Err(error) => Ok(error.code().with_context(|| format!("{sql}: no SQLSTATE, but {error}"))?.code().to_string()),
+    }
 }

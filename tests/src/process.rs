@@ -53,6 +53,8 @@ impl Process {
         for (name, _) in std::env::vars_os().filter(|(n, _)| n.to_string_lossy().starts_with("QUIRE_")) {
             command.env_remove(name);
         }
+        // Tests stop nodes while their clients are in transactions.
+        command.env("QUIRE_DRAIN_TIMEOUT", "5s");
         command.args(&self.arguments).envs(self.environment.iter().cloned());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.child = Some(command.spawn().with_context(|| format!("cannot start {}", self.name))?);
@@ -155,6 +157,11 @@ impl Process {
         Ok(())
     }
 
+    /// SIGTERM, without a wait; [`Process::ended`] waits.
+    pub fn drain(&self) -> Result<()> {
+        self.signal("TERM")
+    }
+
     /// It hangs, with all its connections open, until [`Process::resume`].
     pub fn pause(&self) -> Result<()> {
         self.signal("STOP")
@@ -179,7 +186,7 @@ impl Process {
     }
 
     async fn terminate(&mut self) -> Result<ExitStatus> {
-        self.signal("TERM")?;
+        self.drain()?;
         let child = self.child.as_mut().with_context(|| format!("{} does not run", self.name))?;
         let deadline = Instant::now() + STOP_TIMEOUT;
         loop {

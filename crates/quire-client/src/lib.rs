@@ -1,4 +1,4 @@
-//! Compute's only way to storage: snapshots, locks, commits, uploads, deltas, pages.
+//! Compute's only way to storage: snapshots, locks, commits, uploads, deltas, pages; and to other compute nodes, which storage lists.
 //!
 //! A [`StorageClient`] knows the addresses of some storage nodes and nothing else that matters: who belongs to the group and who leads
 //! is found out by asking, and asked again when the answer stops being true. Every call has a deadline and ends by it with a reason;
@@ -51,6 +51,12 @@ pub use transaction_locks::{IfLocked, LockError, Patience, Taken, TransactionLoc
 
 mod notifications;
 pub use notifications::{Listening, Missed};
+
+mod peers;
+pub use peers::{LoadSample, Peer, PeerLoad, Peers};
+
+mod peer_port;
+pub use peer_port::{Answer, is_same_secret, serve_peers};
 
 mod upload;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quire_link::Trust;
 use quire_proto::v1::admin_client::AdminClient;
+use quire_proto::v1::directory_client::DirectoryClient;
 use quire_proto::v1::locks_client::LocksClient;
 use quire_proto::v1::members_client::MembersClient;
 use quire_proto::v1::pages_client::PagesClient;
@@ -85,6 +86,10 @@ impl Node {
 
     pub(crate) fn locks(&self) -> Result<LocksClient<Channel>, Status> {
         Ok(LocksClient::new(self.channel(&self.control)?))
+    }
+
+    pub(crate) fn directory(&self) -> Result<DirectoryClient<Channel>, Status> {
+        Ok(DirectoryClient::new(self.channel(&self.control)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn channel(&self, slot: &OnceLock<Result<Channel, String>>) -> Result<Channel, Status> {

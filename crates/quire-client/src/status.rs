@@ -118,6 +118,21 @@ impl StorageClient {
         Ok(holds.into_iter().map(hold).collect())
     }
 
+    /// The cluster as the leader sees it.
+    pub async fn leader_status(&self) -> Result<NodeStatus, ClientError> {
+        let attempt = |node: Arc<Node>| async move {
+            let status = node.admin()?.status(v1::StatusRequest {}).await?.into_inner();
+            if status.leader == status.node_id { Ok(status) } else { Err(tonic::Status::unavailable("this node does not lead the log")) }
+        };
+        let status = self.inner.leader.call(DEADLINE, attempt).await;
+        status.map(NodeStatus::from).map_err(|failed| ClientError::Unavailable { reason: failed.reason })
+    }
+
+    /// What each member of the group says, of those that answer.
+    pub async fn members_status(&self) -> Vec<NodeStatus> {
+        join_all(self.inner.nodes.members().iter().map(|member| ask(&member.node))).await.into_iter().flatten().collect()
+    }
+
     /// What each configured node says of itself and the group, in the order of the addresses.
     pub async fn status(&self) -> Vec<(String, Result<NodeStatus, ClientError>)> {
         join_all(self.inner.nodes.configured().iter().map(|node| async { (node.address().to_string(), ask(node).await) })).await

@@ -15,6 +15,7 @@ const STORAGE: &[Kind] = &[Kind::Storage];
 const NODES: &[Kind] = &[Kind::Storage, Kind::Compute];
 const ALL: &[Kind] = &[Kind::Storage, Kind::Compute, Kind::Admin];
 const ADMIN: &[Kind] = &[Kind::Admin];
+const COMPUTE: &[Kind] = &[Kind::Compute];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -49,6 +50,9 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Locks/Attach", NODES),
     ("Locks/Hold", NODES),
     ("Locks/List", NODES),
+    ("Directory/Report", COMPUTE),
+    ("Directory/History", COMPUTE),
+    ("Peers/Ask", COMPUTE),
     ("Admin/Status", ALL),
     ("Admin/Holds", ALL),
     ("Admin/ChangeMembers", ADMIN),
@@ -118,6 +122,7 @@ mod tests {
             include_str!("../../../proto/locks.proto"),
             include_str!("../../../proto/members.proto"),
             include_str!("../../../proto/pages.proto"),
+            include_str!("../../../proto/peers.proto"),
             include_str!("../../../proto/raft.proto"),
             include_str!("../../../proto/storage.proto"),
         ];

@@ -15,7 +15,7 @@ mod trust;
 pub use trust::{Trust, TrustError, TrustFiles, verify_signed_by};
 
 mod dial;
-pub use dial::dial;
+pub use dial::{Duplex, connect_session, dial, dial_peer};
 
 mod listen;
 pub use listen::{Caller, Connection, incoming};

@@ -17,8 +17,8 @@ use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{Connected, TcpIncoming};
 
-use crate::trust::is_tls_error;
-use crate::{Identity, Trust, unencrypted};
+use crate::trust::{SESSION, is_tls_error};
+use crate::{Identity, Role, Trust, unencrypted};
 
 /// A handshake takes two round trips; who takes so long is gone, or means no good.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -40,6 +40,24 @@ pub enum Connection {
 pub struct Caller {
     pub(crate) identity: Option<Identity>,
     pub(crate) address: Option<SocketAddr>,
+}
+
+impl Caller {
+    /// Where the call comes from.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+}
+
+impl Connection {
+    /// On a peer port: whether the connection carries a client's session instead of calls. An error for a node that is no compute node.
+    pub async fn carries_session(&self) -> io::Result<bool> {
+        match self {
+            Connection::Plain(stream) => Ok(!unencrypted::is_unencrypted(stream).await?),
+            Connection::Encrypted(stream, Identity { role: Role::Compute, .. }) => Ok(stream.get_ref().1.alpn_protocol() == Some(SESSION)),
+            Connection::Encrypted(_, other) => Err(refusal(format!("it is {other}, and no compute node"))),
+        }
+    }
 }
 
 /// Connections as they come. With a [`Trust`], only those of the same cluster; each shakes hands in a task of its own.

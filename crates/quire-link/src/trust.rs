@@ -24,6 +24,16 @@ use crate::{Identity, Role};
 const TELL_EVERY: Duration = Duration::from_secs(10);
 /// The protocol over TLS, by its name in the handshake.
 const HTTP2: &[u8] = b"h2";
+/// The protocol of a session that a proxy relays.
+pub(crate) const SESSION: &[u8] = b"quire-session";
+
+/// What a connection is made for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Storage,
+    PeerCalls,
+    Session,
+}
 
 /// Files in PEM that a node shows who it is with, and that it knows others by.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +72,8 @@ type Contents = [Vec<u8>; 3];
 /// What a handshake needs, of either side.
 pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
-    pub(crate) client: Arc<ClientConfig>,
+    /// By [`Purpose`].
+    pub(crate) clients: [Arc<ClientConfig>; 3],
     pub(crate) own: Identity,
     /// When the first certificate of the node's chain expires, as time since 1970.
     expires: Duration,
@@ -133,14 +144,18 @@ fn configs([authority, certificate, key]: &Contents) -> Result<Configs, String> 
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build().map_err(|error| error.to_string())?;
     let server = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().map_err(bad)?;
     let mut server = server.with_client_cert_verifier(verifier).with_single_cert(chain.clone(), key()?).map_err(bad)?;
-    server.alpn_protocols = vec![HTTP2.to_vec()];
+    server.alpn_protocols = vec![HTTP2.to_vec(), SESSION.to_vec()];
 
-    let is_storage = Arc::new(IsStorage { roots, provider: provider(), cluster: own.cluster.clone() });
-    let client = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().map_err(bad)?;
-    let client = client.dangerous().with_custom_certificate_verifier(is_storage);
-    let mut client = client.with_client_auth_cert(chain, key()?).map_err(bad)?;
-    client.alpn_protocols = vec![HTTP2.to_vec()];
-    Ok(Configs { server: Arc::new(server), client: Arc::new(client), own, expires })
+    let client = |purpose: Purpose| -> Result<Arc<ClientConfig>, String> {
+        let verifier = Arc::new(HasRole { roots: roots.clone(), provider: provider(), cluster: own.cluster.clone(), purpose });
+        let client = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().map_err(bad)?;
+        let client = client.dangerous().with_custom_certificate_verifier(verifier);
+        let mut client = client.with_client_auth_cert(chain.clone(), key()?).map_err(bad)?;
+        client.alpn_protocols = vec![if purpose == Purpose::Session { SESSION } else { HTTP2 }.to_vec()];
+        Ok(Arc::new(client))
+    };
+    let clients = [client(Purpose::Storage)?, client(Purpose::PeerCalls)?, client(Purpose::Session)?];
+    Ok(Configs { server: Arc::new(server), clients, own, expires })
 }
 
 /// When the first certificate of a chain expires; an error if that has passed. Handshakes do not check the dates of an authority.
@@ -189,15 +204,16 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())
 }
 
-/// Takes storage nodes of the same cluster, whatever their addresses.
+/// Takes the nodes of the same cluster that serve the purpose, whatever their addresses.
 #[derive(Debug)]
-struct IsStorage {
+struct HasRole {
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
     cluster: String,
+    purpose: Purpose,
 }
 
-impl ServerCertVerifier for IsStorage {
+impl ServerCertVerifier for HasRole {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -210,7 +226,8 @@ impl ServerCertVerifier for IsStorage {
         let algorithms = self.provider.signature_verification_algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, algorithms)?;
         let identity = Identity::of_certificate(end_entity);
-        match identity.is_some_and(|identity| identity.cluster == self.cluster && matches!(identity.role, Role::Storage(_))) {
+        let serves = |role| if self.purpose == Purpose::Storage { matches!(role, Role::Storage(_)) } else { role == Role::Compute };
+        match identity.is_some_and(|identity| identity.cluster == self.cluster && serves(identity.role)) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::NotValidForName.into()),
         }

@@ -8,9 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use pgwire::messages::PgWireBackendMessage as Out;
 use pgwire::messages::startup::Authentication;
+use quire_client::is_same_secret;
 use quire_kit::{Shutdown, clock, task};
 use quire_sql::password::Verifier;
 use quire_sql::{Login, SqlError};
+use tokio_rustls::TlsAcceptor;
 
 use crate::connections_starting::{Stage, StartingConnection};
 use crate::hba::{Caller, Means, Method, Rules};
@@ -68,6 +70,16 @@ impl Access {
         self.password.is_none() && self.rules.is_none()
     }
 
+    /// Whether there is a password file, and a file of rules.
+    pub(crate) fn checks(&self) -> (bool, bool) {
+        (self.password.is_some(), self.rules.is_some())
+    }
+
+    /// The certificate of the Postgres port for a browser, if there is one.
+    pub fn https(&self) -> Option<TlsAcceptor> {
+        self.tls().map(|tls| tls.https.clone())
+    }
+
     /// Reads the files again from time to time, until shutdown. What is no good changes nothing.
     pub async fn watch(self: Arc<Access>, shutdown: Shutdown) {
         loop {
@@ -98,16 +110,10 @@ impl Access {
         encrypted: Option<&Encrypted>,
         starting: &StartingConnection<'_>,
     ) -> Result<(), WireError> {
-        let method = match &self.rules {
-            Some(rules) => rules.current().method(&caller),
-            None if self.password.is_some() || login.is_guarded() => Some(Method::Password),
-            None => Some(Method::Trust),
-        };
-        match method {
-            None => return Err(refused(format!("no pg_hba.conf entry for {}", described(&caller)))),
-            Some(Method::Reject) => return Err(refused(format!("pg_hba.conf rejects connection for {}", described(&caller)))),
-            Some(Method::Trust) => {}
-            Some(Method::Certificate) => match encrypted.and_then(|encrypted| encrypted.client.as_deref()) {
+        match self.method(&caller, login).map_err(WireError::Protocol)? {
+            Method::Reject => return Err(WireError::Protocol(rejected(&caller))),
+            Method::Trust => {}
+            Method::Certificate => match encrypted.and_then(|encrypted| encrypted.client.as_deref()) {
                 None => return Err(refused("connection requires a valid client certificate".into())),
                 Some(name) if name == caller.role => {}
                 Some(name) => {
@@ -115,7 +121,7 @@ impl Access {
                     return Err(refused(format!("certificate authentication failed for user \"{}\"", caller.role)));
                 }
             },
-            Some(Method::Password) => {
+            Method::Password => {
                 starting.moves_to(Stage::Asked);
                 self.ask_for_password(wire, (caller.from, caller.role), login, encrypted).await?;
             }
@@ -130,6 +136,54 @@ impl Access {
         login: &Login,
         encrypted: Option<&Encrypted>,
     ) -> Result<(), WireError> {
+        let (verifier, is_mock) = self.verifier(role, login);
+        let certificate = encrypted.and_then(|encrypted| encrypted.certificate_hash.as_deref());
+        let (exchange, last) = talk(wire, &verifier, certificate).await?;
+        let proof = async { Ok(exchange.finish(&last)?.filter(|_| !is_mock)) };
+        let word = self.attempt((from, role), (login, is_mock), proof).await.map_err(WireError::Protocol)?;
+        wire.send(Out::Authentication(Authentication::SASLFinal(word.into())));
+        Ok(())
+    }
+
+    /// Like [`Access::admit`], for the console, which is sent the password itself.
+    pub(crate) async fn admit_with_password(
+        &self,
+        caller: Caller<'_>,
+        login: &Login,
+        password: String,
+        may_trust: bool,
+    ) -> Result<(), SqlError> {
+        let (verifier, is_mock) = self.verifier(caller.role, login);
+        match self.method(&caller, login)? {
+            Method::Reject => return Err(rejected(&caller)),
+            Method::Certificate => return Err(SqlError::new("28000", "connection requires a valid client certificate")),
+            Method::Trust if may_trust => return Ok(()),
+            Method::Trust if is_mock => {
+                return Err(SqlError::new("28000", "without a password the console can be used on its own machine only"));
+            }
+            Method::Trust | Method::Password => {}
+        }
+        let is_right = move || {
+            is_same_secret(
+                &Verifier::derive(password.as_bytes(), verifier.salt.clone(), verifier.iterations).stored_key,
+                &verifier.stored_key,
+            )
+        };
+        self.attempt((caller.from, caller.role), (login, is_mock), async { Ok((task::blocking(is_right).await && !is_mock).then_some(())) })
+            .await
+    }
+
+    fn method(&self, caller: &Caller<'_>, login: &Login) -> Result<Method, SqlError> {
+        let missing = || SqlError::new("28000", format!("no pg_hba.conf entry for {}", described(caller)));
+        match &self.rules {
+            Some(rules) => rules.current().method(caller).ok_or_else(missing),
+            None if self.password.is_some() || login.is_guarded() => Ok(Method::Password),
+            None => Ok(Method::Trust),
+        }
+    }
+
+    /// What a role's password is checked by, and whether that is made up because the role has none.
+    fn verifier(&self, role: &str, login: &Login) -> (Arc<Verifier>, bool) {
         let file = self.password.as_ref().map(WatchedFiles::current);
         let now = i64::try_from(clock::wall().as_micros()).unwrap_or(i64::MAX);
         // The file is the operator's, who has the last word about the first role.
@@ -139,25 +193,36 @@ impl Access {
             let first = login.first_password().and_then(Verifier::parse).map(Arc::new);
             Arc::new(file.or(first).as_deref().unwrap_or(&self.unknown).mock(role))
         });
-        let certificate = encrypted.and_then(|encrypted| encrypted.certificate_hash.as_deref());
-        let (exchange, last) = talk(wire, &verifier, certificate).await?;
+        (verifier, is_mock)
+    }
+
+    /// Checks a proof of a password, within the limit of attempts. The proof gives `None` if it is wrong.
+    async fn attempt<T>(
+        &self,
+        (from, role): (IpAddr, &str),
+        (login, is_mock): (&Login, bool),
+        proof: impl Future<Output = Result<Option<T>, SqlError>>,
+    ) -> Result<T, SqlError> {
         let Some((counted, wait)) = self.attempts.count(from, role, clock::now()) else {
             tracing::info!(role, %from, "too many attempts to log in");
-            return Err(WireError::Protocol(SqlError::new("53300", format!("too many attempts to log in as user \"{role}\""))));
+            return Err(SqlError::new("53300", format!("too many attempts to log in as user \"{role}\"")));
         };
         if !wait.is_zero() {
             clock::sleep(wait).await;
         }
-        if let Some(word) = exchange.finish(&last).map_err(WireError::Protocol)?.filter(|_| !is_mock) {
+        if let Some(proven) = proof.await? {
             self.attempts.take_back(counted, clock::now());
-            wire.send(Out::Authentication(Authentication::SASLFinal(word.into())));
-            return Ok(());
+            return Ok(proven);
         }
         metrics::counter!("quire_pg_wrong_passwords_total").increment(1);
         tracing::info!(role, %from, exists = login.is_known(), has_password = !is_mock, "wrong password");
         clock::sleep(PAUSE).await;
-        Err(WireError::Protocol(SqlError::new("28P01", format!("password authentication failed for user \"{role}\""))))
+        Err(SqlError::new("28P01", format!("password authentication failed for user \"{role}\"")))
     }
+}
+
+fn rejected(caller: &Caller<'_>) -> SqlError {
+    SqlError::new("28000", format!("pg_hba.conf rejects connection for {}", described(caller)))
 }
 
 fn open(options: AccessOptions) -> Result<Access, String> {

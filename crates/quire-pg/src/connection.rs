@@ -18,9 +18,10 @@ use crate::extended::Extended;
 use crate::frame::Incoming;
 use crate::logged_text::without_passwords;
 use crate::place::Place;
+use crate::relayed::{ANSWERED, ENDED, Relayed, is_counted, put_control};
 use crate::results::Results;
 use crate::rows::{Formats, row_description};
-use crate::serve::{Door, FAREWELL, Interrupt};
+use crate::serve::{Door, FAREWELL};
 use crate::session_slot::SessionSlot;
 use crate::startup::{Who, refuse, shutting_down};
 use crate::wire::{Wire, WireError, protocol_violation};
@@ -35,7 +36,10 @@ pub(crate) struct Connection {
     pub(crate) wire: Wire,
     pub(crate) session: SessionSlot,
     pub(crate) extended: Extended,
-    interrupt: Interrupt,
+    /// Of a session that a proxy relays.
+    pub(crate) relayed: Option<Relayed>,
+    /// The client has sent nothing since it was told that the session is ready.
+    is_at_rest: bool,
     /// What the request under way listens to: triggered by a cancel request.
     pub(crate) cancel: Shutdown,
     /// Completes when another session has ended this one, with what the client is told.
@@ -86,8 +90,8 @@ async fn over(silence: Option<(Duration, SqlError)>) -> SqlError {
 }
 
 impl Connection {
-    pub(crate) fn new(door: Arc<Door>, mut wire: Wire, session: Session, interrupt: Interrupt, who: Who) -> Connection {
-        let (cancel, is_to_end) = (interrupt.renew(), session.is_to_end());
+    pub(crate) fn new(door: Arc<Door>, mut wire: Wire, session: Session, who: Who) -> Connection {
+        let (cancel, is_to_end) = (Shutdown::new(), session.is_to_end());
         session.cancel_handle().stops_also(cancel.clone());
         wire.encoding = session.client_encoding();
         let inbox = session.inbox();
@@ -97,7 +101,8 @@ impl Connection {
             wire,
             session,
             extended,
-            interrupt,
+            relayed: None,
+            is_at_rest: false,
             cancel,
             is_to_end,
             inbox,
@@ -137,6 +142,7 @@ impl Connection {
                     None => return Ok(()),
                 },
             };
+            self.is_at_rest &= !is_counted(incoming.kind);
             if self.skipping && !incoming.ends_skipping() {
                 continue;
             }
@@ -156,8 +162,14 @@ impl Connection {
                 }
             };
             if self.cancel.is_triggered() {
-                self.cancel = self.interrupt.renew();
+                self.cancel = Shutdown::new();
                 self.session.cancel_handle().stops_also(self.cancel.clone());
+            }
+            if let Some(name) = statement_in(&message).filter(|name| self.session.is_dormant(name))
+                && !Box::pin(self.revive(name.to_string())).await?
+            {
+                self.wire.flush().await?;
+                continue;
             }
             match message {
                 In::Terminate(_) => return Ok(()),
@@ -195,11 +207,14 @@ impl Connection {
         let mut silence = std::pin::pin!(over(self.silence.take()));
         loop {
             let is_idle = self.session.transaction_status() == TransactionStatus::Idle;
+            // A node that drains lets transactions end, and leaves it to a proxy to move its sessions.
+            let may_end = is_idle && self.is_at_rest && self.relayed.is_none();
             tokio::select! {
                 biased;
                 // A message that is here already waits for nothing, and is answered.
                 incoming = self.wire.read() => return incoming,
-                () = self.door.shutdown.triggered() => return Err(WireError::Protocol(shutting_down())),
+                () = self.door.stop.drain.triggered(), if may_end => return Err(WireError::Protocol(shutting_down())),
+                () = self.door.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
                 error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
                 error = &mut silence => return Err(WireError::Protocol(error)),
                 () = self.inbox.arrived(), if is_idle => {}
@@ -223,7 +238,12 @@ impl Connection {
             Ok(()) => self.wire.close().await,
             // Nor would it read a farewell.
             Err(WireError::Io(error)) if error.kind() == std::io::ErrorKind::TimedOut => tracing::debug!("the client does not read"),
-            Err(error) => refuse(self.wire, error).await,
+            // The proxy goes on elsewhere, as if the node were lost.
+            Err(_) if self.relayed.is_some() && self.door.stop.abandon.is_triggered() => self.wire.close().await,
+            Err(error) => {
+                self.relayed.iter().for_each(|_| put_control(&mut self.wire.output, ENDED, &[]));
+                refuse(self.wire, error).await;
+            }
         }
     }
 
@@ -250,7 +270,14 @@ impl Connection {
             TransactionStatus::InBlock => Status::Transaction,
             TransactionStatus::Failed => Status::Error,
         };
-        self.silence = self.session.silence();
+        (self.silence, self.is_at_rest) = (self.session.silence(), true);
+        self.tell_proxy();
+        if let Some(relayed) = &mut self.relayed {
+            if std::mem::take(&mut relayed.was_ready) {
+                return self.wire.flush().await;
+            }
+            put_control(&mut self.wire.output, ANSWERED, &[&self.wire.taken.to_be_bytes()]);
+        }
         self.wire.send(Out::ReadyForQuery(ReadyForQuery::new(status)));
         self.wire.flush().await
     }
@@ -405,7 +432,7 @@ impl Connection {
             next = AssertUnwindSafe(stream.next()).catch_unwind(), if is_wanted => next,
             () = self.cancel.triggered() => Ok(Some(Err(SqlError::cancelled()))),
             () = self.wire.gone() => return Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
-            () = self.door.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
+            () = self.door.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
         };
         let next = next.map_or_else(|_| Err(self.panicked()), Option::transpose);
         self.unless_ended(next)
@@ -476,7 +503,7 @@ impl Connection {
             Ok(done) => (done.tag.as_deref(), done.rows, "00000", None),
             Err(error) => (None, 0, error.code, Some(error)),
         };
-        let work = self.session.take_work(seconds, outcome.ok().map(Done::all_rows));
+        let work = self.session.take_work(seconds, outcome.map(Done::all_rows));
         if !tracing::enabled!(target: "quire::statement", tracing::Level::INFO) {
             return;
         }
@@ -507,6 +534,15 @@ impl Connection {
     }
 }
 
+/// The name of the prepared statement that a message uses.
+fn statement_in(message: &In) -> Option<&str> {
+    match message {
+        In::Bind(bind) => Some(bind.statement_name.as_deref().unwrap_or_default()),
+        In::Describe(describe) if describe.target_type == b'S' => Some(describe.name.as_deref().unwrap_or_default()),
+        _ => None,
+    }
+}
+
 /// The work, unless its client leaves, the server stops, or the session is to end before it is done.
 async fn while_wanted<T>(
     work: impl Future<Output = T>,
@@ -519,7 +555,7 @@ async fn while_wanted<T>(
         done = work => Ok(done),
         error = is_to_end => Err(WireError::Protocol(error)),
         () = wire.gone() => Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
-        () = door.abandon.triggered() => Err(WireError::Protocol(shutting_down())),
+        () = door.stop.abandon.triggered() => Err(WireError::Protocol(shutting_down())),
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                 biased;
                 () = connection.cancel.triggered() => return Ok(Err(SqlError::cancelled())),
                 incoming = connection.wire.read() => incoming?,
-                () = connection.door.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
+                () = connection.door.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
             },
         };
         let Some(incoming) = incoming else { return Err(WireError::Io(std::io::ErrorKind::UnexpectedEof.into())) };

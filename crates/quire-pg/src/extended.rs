@@ -12,17 +12,18 @@ use pgwire::messages::extendedquery::{
 };
 use pgwire::messages::response::EmptyQueryResponse;
 use quire_kit::clock;
-use quire_sql::{OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus, WireType};
+use quire_sql::{
+    CHANGED_RESULT, OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus, WireType,
+};
 use quire_types::SqlType;
 
 use crate::connection::{Connection, Done, Sent, tag_of};
-use crate::fields::CHANGED_RESULT;
 use crate::place::Place;
 use crate::results::Results;
 use crate::rows::{Formats, row_description};
-use crate::types::{description, parameter_type};
 use crate::wire::WireError;
 use crate::{copy, params};
+use quire_sql::wire_oids::{description, parameter_type};
 
 /// Portals a session may hold: far more than any driver keeps, and a bound on its memory.
 const NAMES_MAX: usize = 100_000;
@@ -86,6 +87,7 @@ impl Connection {
             self.reject(&error);
             return Ok(());
         }
+        let sent = self.relayed.is_some().then(|| (parse.query.clone(), parse.type_oids.clone()));
         let parsed = match self.split(parse.query).await? {
             Ok(mut statements) if statements.len() <= 1 => statements.pop(),
             Ok(_) => {
@@ -115,9 +117,16 @@ impl Connection {
                 }
             }
         };
-        self.session.keep_statement(name, prepared);
+        self.session.keep_statement(name, prepared, sent);
+        self.tell_proxy();
         self.wire.send(Out::ParseComplete(ParseComplete::new()));
         Ok(())
+    }
+
+    /// Analyses a statement that has come with the session from another node. False if that fails, and with it the message.
+    pub(crate) async fn revive(&mut self, name: String) -> Result<bool, WireError> {
+        let revived = self.guarded(Place::Apart, |session| async move { session.revive(&name).await }.boxed()).await?;
+        Ok(revived.inspect_err(|error| self.reject(error)).is_ok())
     }
 
     pub(crate) fn bind(&mut self, bind: Bind) -> Result<(), WireError> {
@@ -200,6 +209,7 @@ impl Connection {
             },
             other => return self.reject(&SqlError::new("08P01", format!("invalid CLOSE message subtype {other}"))),
         }
+        self.tell_proxy();
         self.wire.send(Out::CloseComplete(CloseComplete::new()));
     }
 

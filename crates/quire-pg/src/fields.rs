@@ -1,10 +1,7 @@
 //! Errors and notices as message fields.
 
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
-use quire_sql::{Notice, SqlError};
-
-/// What is said of a prepared statement that would now give other columns.
-pub(crate) const CHANGED_RESULT: &str = "cached plan must not change result type";
+use quire_sql::{CHANGED_RESULT, Notice, SqlError};
 
 /// PostgreSQL's function that reports an error, by which drivers know that they are to prepare a statement anew.
 fn routine(error: &SqlError) -> Option<String> {

@@ -71,7 +71,7 @@ pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&E
 }
 
 /// Takes the body of the next whole message off the front of `buffer`.
-fn cut(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, SqlError> {
+pub(crate) fn cut(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, SqlError> {
     if buffer.len() < HEADER_BYTES {
         return Ok(None);
     }

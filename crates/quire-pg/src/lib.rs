@@ -7,10 +7,12 @@
 //! a client shows), `connection` reads a message, calls the session and writes the answer; `results` has `rows` encode batches a piece at a time, so
 //! that a slow reader holds its query back. Connections are served on threads that nothing keeps for long; what a statement computes, its messages
 //! included, is made on others (`quire_kit::threads`).
+//!
+//! In `quire proxy` a client that is let in goes to `proxy` instead, which relays its session to a compute node; there `relayed` takes it.
 #![forbid(unsafe_code)]
 
 mod serve;
-pub use serve::{PgOptions, serve};
+pub use serve::{PgOptions, Server, Stop};
 
 mod access;
 pub use access::{Access, AccessError, AccessOptions};
@@ -30,6 +32,14 @@ mod watched_files;
 mod keepalive;
 
 mod connection;
+
+mod relayed;
+
+mod proxy;
+pub use proxy::{ProxyOptions, Scale, Scaling};
+
+mod console_sessions;
+pub use console_sessions::{Browser, Failure, Outcome, Visitor};
 
 mod session_slot;
 
@@ -55,6 +65,5 @@ mod params;
 mod logged_text;
 
 mod login_attempts;
-mod types;
 
 mod fields;

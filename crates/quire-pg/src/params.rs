@@ -13,7 +13,7 @@ use quire_types::SqlType;
 
 use crate::encoding::decoded;
 use crate::rows::is_text;
-use crate::types::OID;
+use quire_sql::wire_oids::OID;
 
 /// Decodes the parameters of one Bind: texts are in `encoding`, dates and times are read at `home`.
 pub(crate) fn decode(

@@ -11,7 +11,7 @@ use quire_sql::{Encoding, OutputColumn, SqlError, WireType, values};
 use quire_types::SqlType;
 
 use crate::encoding::encode_end;
-use crate::types::{NAME, OID, description};
+use quire_sql::wire_oids::{NAME, OID, description};
 
 /// Columns of a result: the protocol counts them in 16 bits.
 const COLUMNS_MAX: usize = i16::MAX as usize;

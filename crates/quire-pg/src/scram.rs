@@ -5,7 +5,7 @@ use quire_kit::random;
 use quire_sql::SqlError;
 use quire_sql::password::{Key, Verifier, hash, sign};
 
-use crate::serve::same;
+use quire_client::is_same_secret;
 
 pub(crate) const MECHANISM: &str = "SCRAM-SHA-256";
 /// The same, bound to the certificate that the client sees: nobody can stand in between.
@@ -93,7 +93,7 @@ impl<'a> Exchange<'a> {
         let said = format!("{},{},{unproven}", self.client_first, self.challenge);
         let signature = sign(&self.verifier.stored_key, said.as_bytes());
         client_key.iter_mut().zip(signature).for_each(|(proof, signature)| *proof ^= signature);
-        let is_right = same(&hash(&client_key), &self.verifier.stored_key);
+        let is_right = is_same_secret(&hash(&client_key), &self.verifier.stored_key);
         Ok(is_right.then(|| format!("v={}", BASE64_STANDARD.encode(sign(&self.verifier.server_key, said.as_bytes())))))
     }
 }

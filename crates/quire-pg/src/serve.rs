@@ -1,56 +1,74 @@
-//! Accepting connections.
+//! Accepting connections, and ending them when the node stops.
 
-use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use metrics::{Counter, Histogram};
-use parking_lot::Mutex;
+use quire_client::Peer;
 use quire_kit::{Shutdown, clock, task};
-use quire_sql::{CancelHandle, Engine};
+use quire_sql::{DEFAULT_GROUP, Engine, SessionOptions, SqlError};
 use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::access::Access;
 use crate::connections_starting::ConnectionsStarting;
-use crate::startup::greet;
+use crate::proxy::{Proxy, ProxyOptions};
+use crate::wire::WireError;
+use crate::{relayed, startup};
 
 /// How long a client that is sent away may take to read why.
 pub(crate) const FAREWELL: Duration = Duration::from_secs(1);
+/// Cancel requests that are on their way to the other nodes at once. Anybody may send one, and it costs a call to each node.
+const CANCELS_MAX: usize = 16;
 
 /// How the door behaves.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct PgOptions {
     /// Sessions at once; more get 53300. And as many connections may be on their way to one.
     pub connections_max: usize,
     /// A connection must have said who it is by then.
     pub startup_timeout: Duration,
-    /// At shutdown, statements under way may take this long.
-    pub drain: Duration,
+    /// Where this process reaches its own peer port.
+    pub own_address: SocketAddr,
+    /// With this, the sessions of clients are relayed to compute nodes.
+    pub proxy: Option<ProxyOptions>,
 }
 
-impl Default for PgOptions {
-    fn default() -> Self {
-        PgOptions { connections_max: 500, startup_timeout: Duration::from_secs(30), drain: Duration::from_secs(5) }
-    }
+/// The steps by which a node stops, in their order.
+#[derive(Clone, Default)]
+pub struct Stop {
+    /// No new client is accepted.
+    pub close: Shutdown,
+    /// Sessions end with 57P01, or move, as soon as they are in no transaction.
+    pub drain: Shutdown,
+    /// What still runs is abandoned.
+    pub abandon: Shutdown,
 }
+
+/// The Postgres port of a compute node or proxy. Cheap to clone.
+#[derive(Clone)]
+pub struct Server(pub(crate) Arc<Door>);
 
 /// What connections share.
 pub(crate) struct Door {
     pub(crate) engine: Arc<Engine>,
+    /// This node as others know it.
+    pub(crate) node: Peer,
     pub(crate) options: PgOptions,
     pub(crate) access: Arc<Access>,
-    pub(crate) shutdown: Shutdown,
-    /// The time to drain is over: what still runs is abandoned.
-    pub(crate) abandon: Shutdown,
+    pub(crate) stop: Stop,
+    pub(crate) proxy: Option<Proxy>,
     pub(crate) starting: ConnectionsStarting,
     /// Those on their way to one included.
     connections: AtomicUsize,
     sessions_open: AtomicUsize,
     pub(crate) statements: Statements,
     next_pid: AtomicI32,
-    sessions: Mutex<HashMap<i32, Cancellable>>,
+    cancels: Semaphore,
 }
 
 /// Figures of statements. Held, because finding one by its name and labels takes longer than counting.
@@ -70,28 +88,6 @@ impl Statements {
             cancelled: counter("cancelled"),
             seconds: metrics::histogram!("quire_pg_statement_seconds"),
         }
-    }
-}
-
-/// What a cancel request needs.
-struct Cancellable {
-    secret: Vec<u8>,
-    statement: CancelHandle,
-    interrupt: Interrupt,
-}
-
-/// What a cancel request stops beside the session's own statement: rows of an older portal, a COPY that waits for its client.
-#[derive(Clone, Default)]
-pub(crate) struct Interrupt {
-    running: Arc<Mutex<Shutdown>>,
-}
-
-impl Interrupt {
-    /// What requests listen to from now on; cancel requests that came before are forgotten.
-    pub(crate) fn renew(&self) -> Shutdown {
-        let fresh = Shutdown::new();
-        *self.running.lock() = fresh.clone();
-        fresh
     }
 }
 
@@ -122,94 +118,114 @@ impl Drop for Place {
 }
 
 impl Door {
-    /// A place for one more session; `None` when all are taken.
-    pub(crate) fn place(self: &Arc<Door>) -> Option<Place> {
+    /// A place for one more session; 53300 when all are taken.
+    pub(crate) fn place(self: &Arc<Door>) -> Result<Place, WireError> {
         let open = |open: usize| (open < self.options.connections_max).then_some(open + 1);
-        self.sessions_open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open).ok()?;
+        let full = |_| WireError::Protocol(SqlError::new("53300", "sorry, too many clients already"));
+        self.sessions_open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open).map_err(full)?;
         metrics::gauge!("quire_pg_connections").increment(1.0);
-        Some(Place(self.clone()))
+        Ok(Place(self.clone()))
     }
 
-    pub(crate) fn new_pid(&self) -> i32 {
-        self.next_pid.fetch_add(1, Ordering::Relaxed) & i32::MAX
-    }
-
-    pub(crate) fn register(&self, pid: i32, secret: Vec<u8>, statement: CancelHandle) -> Interrupt {
-        let interrupt = Interrupt::default();
-        self.sessions.lock().insert(pid, Cancellable { secret, statement, interrupt: interrupt.clone() });
-        interrupt
-    }
-
-    pub(crate) fn unregister(&self, pid: i32) {
-        self.sessions.lock().remove(&pid);
-    }
-
-    /// Cancels what a session is doing, for one who knows its secret.
-    pub(crate) fn cancel(&self, pid: i32, secret: &[u8]) {
-        let sessions = self.sessions.lock();
-        match sessions.get(&pid).filter(|session| same(&session.secret, secret)) {
-            Some(session) => {
-                session.interrupt.running.lock().trigger();
-                session.statement.cancel();
-            }
-            None => tracing::info!(pid, "cancel request for no session or with a wrong key"),
+    /// The options of a new session, as far as they do not depend on its client: among them its pid, and a cancel key of so many bytes.
+    pub(crate) fn new_options(&self, key_bytes: usize) -> SessionOptions {
+        let mut cancel_secret = vec![0; key_bytes];
+        quire_kit::random::fill(&mut cancel_secret);
+        SessionOptions {
+            backend_pid: self.next_pid.fetch_add(1, Ordering::Relaxed) & i32::MAX,
+            cancel_secret,
+            offers_tls: self.access.tls().is_some(),
+            connections_max: self.options.connections_max,
+            ..SessionOptions::default()
         }
     }
+
+    /// The group that serves a new session. 08004 if this is a compute node, and the client has chosen another group than its own.
+    pub(crate) fn group_of(&self, options: &SessionOptions) -> Result<String, SqlError> {
+        let own = &self.node.group;
+        match self.engine.chosen_group(options)? {
+            chosen if self.proxy.is_some() => Ok(chosen.unwrap_or_else(|| DEFAULT_GROUP.to_string())),
+            Some(chosen) if chosen != *own => {
+                Err(SqlError::new("08004", format!("this compute node is in group \"{own}\", not in \"{chosen}\""))
+                    .with_hint("Connect through a proxy, or to a node of that group."))
+            }
+            _ => Ok(own.clone()),
+        }
+    }
+
+    /// Cancels what a session is doing, on whichever node it is, for one who knows its secret.
+    pub(crate) async fn cancel(&self, pid: i32, secret: Vec<u8>) {
+        // A session that a proxy has just moved from its own engine may still be there too.
+        if !self.engine.cancel_here(pid, &secret) || self.proxy.is_some() {
+            let _turn = self.cancels.acquire().await;
+            self.engine.cancel_request(pid, secret).await;
+        }
+    }
+
+    /// Serves a connection in a task of its own, and counts it meanwhile.
+    fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<Door>, connection: impl FnOnce(Arc<Door>) -> F) {
+        let (counted, connection) = (Counted::new(self), connection(self.clone()));
+        task::spawn("connection", async move {
+            let overdue = async {
+                counted.0.stop.abandon.triggered().await;
+                clock::sleep(FAREWELL).await;
+            };
+            tokio::select! {
+                () = connection => {}
+                () = overdue => tracing::info!("connection dropped at shutdown: its client does not read"),
+            }
+        });
+    }
 }
 
-/// Compares in a time that does not depend on where the difference is.
-pub(crate) fn same(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |difference, (x, y)| difference | (x ^ y)) == 0
+impl Server {
+    /// Nothing is served before [`Server::serve`].
+    pub fn new(engine: Arc<Engine>, options: PgOptions, access: Arc<Access>, stop: Stop) -> Server {
+        Server(Arc::new(Door {
+            node: engine.peers().own(),
+            proxy: options.proxy.clone().map(Proxy::new),
+            engine,
+            options,
+            access,
+            stop,
+            starting: ConnectionsStarting::default(),
+            connections: AtomicUsize::new(0),
+            sessions_open: AtomicUsize::new(0),
+            statements: Statements::new(),
+            // Sessions of all nodes stand side by side in views, and are signalled by their numbers.
+            next_pid: AtomicI32::new(1000 + quire_kit::random::below(1 << 30) as i32),
+            cancels: Semaphore::new(CANCELS_MAX),
+        }))
+    }
+
+    /// Serves clients, and the sessions that come to the peer port, until the node stops and the last connection has ended.
+    pub fn serve(self, listener: TcpListener, mut relayed: mpsc::Receiver<quire_link::Connection>) -> BoxFuture<'static, ()> {
+        // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
+        async move {
+            let door = &self.0;
+            let take_relayed = async {
+                while let Some(connection) = relayed.recv().await {
+                    door.spawn(|door| async move { Box::pin(relayed::greet(&door, connection)).await });
+                }
+            };
+            let follow = futures::future::OptionFuture::from(door.proxy.as_ref().map(|proxy| proxy.follow(door.engine.peers())));
+            tokio::select! {
+                () = accept(door, listener) => {}
+                _ = futures::future::join(take_relayed, follow) => {}
+            }
+        }
+        .boxed()
+    }
 }
 
-/// Serves Postgres clients until shutdown; then ends sessions with 57P01: idle ones at once, the others when their request is answered
-/// or [`PgOptions::drain`] is over.
-pub fn serve(
-    listener: TcpListener,
-    engine: Arc<Engine>,
-    options: PgOptions,
-    access: Arc<Access>,
-    shutdown: Shutdown,
-) -> BoxFuture<'static, ()> {
-    // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
-    Box::pin(accept(listener, engine, options, access, shutdown))
-}
-
-async fn accept(listener: TcpListener, engine: Arc<Engine>, options: PgOptions, access: Arc<Access>, shutdown: Shutdown) {
-    let door = Arc::new(Door {
-        engine,
-        options,
-        access,
-        shutdown: shutdown.clone(),
-        abandon: Shutdown::new(),
-        starting: ConnectionsStarting::default(),
-        connections: AtomicUsize::new(0),
-        sessions_open: AtomicUsize::new(0),
-        statements: Statements::new(),
-        // Sessions of several nodes stand side by side in `pg_locks`, and who ends one by its number may have come to another node.
-        next_pid: AtomicI32::new(1000 + quire_kit::random::below(1 << 30) as i32),
-        sessions: Mutex::default(),
-    });
+async fn accept(door: &Arc<Door>, listener: TcpListener) {
     for arrival in 0.. {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            () = shutdown.triggered() => break,
+            () = door.stop.close.triggered() => break,
         };
         match accepted {
-            Ok((stream, peer)) => {
-                let counted = Counted::new(&door);
-                task::spawn("connection", async move {
-                    let door = &counted.0;
-                    let overdue = async {
-                        door.abandon.triggered().await;
-                        clock::sleep(FAREWELL).await;
-                    };
-                    tokio::select! {
-                        () = greet(door, stream, peer, arrival) => {}
-                        () = overdue => tracing::info!(%peer, "connection dropped at shutdown: its client does not read"),
-                    }
-                });
-            }
+            Ok((stream, peer)) => door.spawn(|door| async move { Box::pin(startup::greet(&door, stream, peer, arrival)).await }),
             Err(error) => {
                 // Out of file descriptors, most likely: connections that end will make room.
                 tracing::warn!(%error, "cannot accept a connection");
@@ -218,15 +234,8 @@ async fn accept(listener: TcpListener, engine: Arc<Engine>, options: PgOptions, 
         }
     }
     drop(listener);
-    gone_within(&door, door.options.drain).await;
-    door.abandon.trigger();
-    gone_within(&door, 2 * FAREWELL).await;
-}
-
-/// Waits for the last connection to end.
-async fn gone_within(door: &Door, patience: Duration) {
-    let deadline = clock::now() + patience;
-    while door.connections.load(Ordering::Relaxed) > 0 && clock::now() < deadline {
+    // Each connection ends at the latest a moment after it is abandoned.
+    while door.connections.load(Ordering::Relaxed) > 0 {
         clock::sleep(Duration::from_millis(10)).await;
     }
 }

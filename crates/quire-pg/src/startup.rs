@@ -14,7 +14,10 @@ use crate::connection::Connection;
 use crate::connections_starting::{Stage, StartingConnection};
 use crate::fields;
 use crate::hba::Caller;
-use crate::serve::{Door, FAREWELL, Interrupt, Place};
+use crate::proxy::relay;
+use crate::relayed::Hello;
+use crate::serve::{Door, FAREWELL, Place};
+use crate::stream::Stream;
 use crate::tls::Encrypted;
 use crate::wire::{Wire, WireError, protocol_violation};
 
@@ -25,13 +28,10 @@ const LONG_KEY_BYTES: usize = 32;
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 
-/// Who has come, once that is settled.
-struct Opened {
-    session: Session,
+/// A client that has been let in.
+struct Admitted {
+    options: SessionOptions,
     place: Place,
-    pid: i32,
-    interrupt: Interrupt,
-    who: Who,
 }
 
 /// Who is connected, for logs.
@@ -43,44 +43,61 @@ pub(crate) struct Who {
     pub(crate) pid: i32,
 }
 
-/// Takes a session off the list of those that can be cancelled, however it ends.
-struct Registered<'a>(&'a Door, i32);
-
-impl Drop for Registered<'_> {
-    fn drop(&mut self) {
-        self.0.unregister(self.1);
-    }
-}
-
 /// Talks to a client from its first byte to its last. `arrival` counts connections as they were accepted.
 pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, arrival: u64) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
-    let mut wire = Wire::new(stream);
+    let mut wire = Wire::over(Stream::Clear(stream));
     let starting = door.starting.enter(arrival, door.options.connections_max);
     let opening = tokio::select! {
         opening = clock::timeout(door.options.startup_timeout, open(door, &mut wire, peer, &starting)) => opening,
         () = starting.displaced.triggered() => Ok(Err(WireError::Protocol(too_many_arrivals()))),
-        () = door.shutdown.triggered() => Ok(Err(WireError::Protocol(shutting_down()))),
+        () = door.stop.drain.triggered() => Ok(Err(WireError::Protocol(shutting_down()))),
     };
     drop(starting);
     let opened = match opening {
         Ok(opened) => opened,
         Err(_) => Err(WireError::Protocol(SqlError::new("08P01", "no startup packet in time"))),
     };
-    match opened {
-        Ok(Some(Opened { session, place, pid, interrupt, who })) => {
-            let registered = Registered(door, pid);
-            let mut connection = Connection::new(door.clone(), wire, session, interrupt, who);
-            let ended = connection.run().await;
-            drop(registered);
-            connection.end(ended).await;
-            drop(place);
-        }
-        Ok(None) => wire.close().await,
-        Err(error) => refuse(wire, error).await,
+    let Admitted { options, place } = match opened {
+        Ok(Some(admitted)) => admitted,
+        Ok(None) => return wire.close().await,
+        Err(error) => return refuse(wire, error).await,
+    };
+    if let Some(proxy) = &door.proxy {
+        let Some(client) = wire.into_pipe() else { return };
+        return Box::pin(relay::run(door, proxy, client, Hello::of(door, options))).await;
     }
+    let (pid, secret) = (options.backend_pid, options.cancel_secret.clone());
+    let who = Who { user: options.user.clone(), database: options.database.clone(), peer, pid };
+    let session = match open_session(door, options) {
+        Ok(session) => session,
+        Err(error) => return refuse(wire, error).await,
+    };
+    welcome(&mut wire, &session, pid, secret);
+    let mut connection = Connection::new(door.clone(), wire, session, who);
+    let ended = connection.run().await;
+    connection.end(ended).await;
+    drop(place);
+}
+
+pub(crate) fn open_session(door: &Door, options: SessionOptions) -> Result<Session, WireError> {
+    let peer = options.peer.clone();
+    let session = catch_unwind(AssertUnwindSafe(|| door.engine.session(options))).unwrap_or_else(|_| {
+        tracing::error!(%peer, page = "docs/operating/statement-panic.md", "opening a session panicked");
+        Err(SqlError::internal("the session could not be opened because of a bug; the server's log has more"))
+    });
+    session.map_err(WireError::Protocol)
+}
+
+/// What a client is told of its new session, but for ReadyForQuery.
+pub(crate) fn welcome(wire: &mut Wire, session: &Session, pid: i32, secret: Vec<u8>) {
+    wire.send(Out::Authentication(Authentication::Ok));
+    for (name, value) in session.parameters() {
+        wire.send(Out::ParameterStatus(ParameterStatus::new(name, value)));
+    }
+    wire.send(Out::BackendKeyData(BackendKeyData::new(pid, SecretKey::Bytes(secret.into()))));
 }
 
 /// Says why, where that is possible, and closes.
@@ -115,7 +132,12 @@ pub(crate) fn shutting_down() -> SqlError {
     SqlError::new("57P01", "terminating connection due to administrator command")
 }
 
-async fn open(door: &Arc<Door>, wire: &mut Wire, peer: SocketAddr, starting: &StartingConnection<'_>) -> Result<Option<Opened>, WireError> {
+async fn open(
+    door: &Arc<Door>,
+    wire: &mut Wire,
+    peer: SocketAddr,
+    starting: &StartingConnection<'_>,
+) -> Result<Option<Admitted>, WireError> {
     // Taken once: a certificate that is replaced meanwhile is for the next connection.
     let tls = door.access.tls();
     let mut encrypted: Option<Encrypted> = None;
@@ -144,7 +166,7 @@ async fn open(door: &Arc<Door>, wire: &mut Wire, peer: SocketAddr, starting: &St
     }
     match wire.read_startup().await? {
         Some(In::CancelRequest(cancel)) => {
-            door.cancel(cancel.pid, &secret_bytes(&cancel.secret_key));
+            door.cancel(cancel.pid, secret_bytes(&cancel.secret_key)).await;
             Ok(None)
         }
         Some(In::Startup(startup)) => {
@@ -170,7 +192,7 @@ async fn start(
     startup: Startup,
     encrypted: Option<&Encrypted>,
     starting: &StartingConnection<'_>,
-) -> Result<Opened, WireError> {
+) -> Result<Admitted, WireError> {
     if startup.protocol_number_major != 3 {
         let message = format!(
             "unsupported frontend protocol {}.{}: server supports 3.0",
@@ -200,12 +222,11 @@ async fn start(
     door.access.admit(wire, caller, &login, encrypted, starting).await?;
     starting.moves_to(Stage::Served);
     // Only now: who does not get in takes nobody's place.
-    let place = door.place().ok_or_else(|| WireError::Protocol(SqlError::new("53300", "sorry, too many clients already")))?;
-    if door.shutdown.is_triggered() {
+    let place = door.place()?;
+    if door.stop.drain.is_triggered() {
         return Err(WireError::Protocol(SqlError::new("57P03", "the database system is shutting down")));
     }
-    let pid = door.new_pid();
-    let options = SessionOptions {
+    let mut options = SessionOptions {
         login: Some(login),
         user: user.clone(),
         database: database.clone(),
@@ -218,25 +239,9 @@ async fn start(
         peer: peer.to_string(),
         local: Some(local),
         encryption: encrypted.map(Encrypted::shown),
-        offers_tls: door.access.tls().is_some(),
-        connections_max: door.options.connections_max,
         keepalive: wire.keepalive,
-        backend_pid: pid,
+        ..door.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
     };
-    let who = Who { user: options.user.clone(), database: options.database.clone(), peer, pid };
-    let session = catch_unwind(AssertUnwindSafe(|| door.engine.session(options)));
-    let session = session.unwrap_or_else(|_| {
-        tracing::error!(%peer, page = "docs/operating/statement-panic.md", "opening a session panicked");
-        Err(SqlError::internal("the session could not be opened because of a bug; the server's log has more"))
-    });
-    let session = session.map_err(WireError::Protocol)?;
-    let mut secret = vec![0; if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES }];
-    quire_kit::random::fill(&mut secret);
-    let interrupt = door.register(pid, secret.clone(), session.cancel_handle());
-    wire.send(Out::Authentication(Authentication::Ok));
-    for (name, value) in session.parameters() {
-        wire.send(Out::ParameterStatus(ParameterStatus::new(name, value)));
-    }
-    wire.send(Out::BackendKeyData(BackendKeyData::new(pid, SecretKey::Bytes(secret.into()))));
-    Ok(Opened { session, place, pid, interrupt, who })
+    options.group = door.group_of(&options).map_err(WireError::Protocol)?;
+    Ok(Admitted { options, place })
 }

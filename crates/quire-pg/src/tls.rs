@@ -24,6 +24,8 @@ const PROTOCOL: &[u8] = b"postgresql";
 /// A certificate with its key, and what goes with them. Replaced as a whole, so that a handshake never sees parts of two.
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
+    /// The same certificate for the console.
+    pub(crate) https: TlsAcceptor,
     /// The certificate's hash, to which logins can be bound.
     hash: Option<Vec<u8>>,
 }
@@ -80,7 +82,9 @@ impl Tls {
         if binding && hash.is_none() {
             tracing::info!("logins are not bound to the certificate: its signature names no hash for it");
         }
-        Ok(Tls { acceptor: Arc::new(config).into(), hash: hash.filter(|_| binding) })
+        let mut https = config.clone();
+        https.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Tls { acceptor: Arc::new(config).into(), https: Arc::new(https).into(), hash: hash.filter(|_| binding) })
     }
 
     /// Shakes hands with a client.

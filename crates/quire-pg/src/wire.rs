@@ -3,15 +3,17 @@
 use std::io;
 use std::net::SocketAddr;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use pgwire::messages::copy::MESSAGE_TYPE_BYTE_COPY_DATA;
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
+use quire_link::Duplex;
 use quire_sql::{Keepalive, SqlError};
-use tokio::net::TcpStream;
 
 use crate::encoding::{self, ClientEncoding};
 use crate::frame::{self, Incoming, LoginMessage};
 use crate::keepalive;
+use crate::proxy::pipe::Pipe;
+use crate::relayed::{CONTROL, is_counted};
 use crate::stream::Stream;
 use crate::tls::{Encrypted, Tls};
 
@@ -60,16 +62,18 @@ pub(crate) struct Wire {
     pub(crate) encoding: ClientEncoding,
     /// Bytes sent since the start.
     pub(crate) sent: u64,
+    /// The messages that were read, as a proxy [counts](is_counted) them.
+    pub(crate) taken: u64,
 }
 
 impl Wire {
-    pub(crate) fn new(stream: TcpStream) -> Wire {
-        let keepalive = keepalive::begin(&stream).unwrap_or_else(|error| {
+    pub(crate) fn over(stream: Stream) -> Wire {
+        let keepalive = stream.socket().and_then(keepalive::begin).unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot turn TCP keep-alive on");
             Keepalive::default()
         });
         Wire {
-            stream: Stream::Clear(stream),
+            stream,
             input: BytesMut::new(),
             output: vec![],
             scratch: BytesMut::new(),
@@ -77,6 +81,32 @@ impl Wire {
             keepalive,
             encoding: None,
             sent: 0,
+            taken: 0,
+        }
+    }
+
+    /// For a proxy, which passes on what the client sends from now on.
+    pub(crate) fn into_pipe(self) -> Option<Pipe> {
+        let io: Box<dyn Duplex> = match self.stream {
+            Stream::Clear(socket) => Box::new(socket),
+            Stream::Encrypted(stream) => stream,
+            Stream::Lost => return None,
+        };
+        Some(Pipe::new(io, self.input, BytesMut::from(&self.output[..])))
+    }
+
+    /// The body of a message of a proxy's own.
+    pub(crate) async fn read_control(&mut self, bytes_max: usize) -> Result<Bytes, WireError> {
+        loop {
+            if self.input.first().is_some_and(|kind| *kind != CONTROL) {
+                return Err(protocol_violation("this port is for Quire's own nodes"));
+            }
+            if let Some(body) = frame::cut(&mut self.input, bytes_max).map_err(WireError::Protocol)? {
+                return Ok(body);
+            }
+            if self.fill().await? == 0 {
+                return Err(WireError::Io(io::ErrorKind::UnexpectedEof.into()));
+            }
         }
     }
 
@@ -105,7 +135,9 @@ impl Wire {
 
     /// The next message, if all of it has been read from the socket.
     pub(crate) fn at_hand(&mut self) -> Result<Option<Incoming>, WireError> {
-        frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)
+        let incoming = frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)?;
+        self.taken += u64::from(incoming.as_ref().is_some_and(|incoming| is_counted(incoming.kind)));
+        Ok(incoming)
     }
 
     /// The first message, which has no type byte; `None` when the client has gone.

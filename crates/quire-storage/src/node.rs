@@ -42,6 +42,7 @@ use crate::report::run_reporter;
 use crate::retired::RetiredSegments;
 use crate::rpc::MESSAGE_BYTES_MAX;
 use crate::rpc::admin::AdminService;
+use crate::rpc::directory::DirectoryService;
 use crate::rpc::holds::Holds;
 use crate::rpc::locks::LockService;
 use crate::rpc::members::MembersService;
@@ -190,6 +191,10 @@ impl StorageNode {
                 gate: gate.clone(),
                 published: published.clone(),
             }))
+            .add_service(
+                v1::directory_server::DirectoryServer::new(DirectoryService::new(replica.clone()))
+                    .max_decoding_message_size(MESSAGE_BYTES_MAX),
+            )
             .add_service(v1::locks_server::LocksServer::new(locks.clone()))
             .add_service(v1::admin_server::AdminServer::new(AdminService {
                 replica: replica.clone(),

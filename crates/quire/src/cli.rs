@@ -29,6 +29,8 @@ pub(crate) enum Command {
     Storage(Storage),
     /// Run one compute node
     Compute(Compute),
+    /// Run a proxy: one address for clients, whose sessions move between compute nodes
+    Proxy(Proxy),
     /// Make a storage node's data directory out of the object store alone
     Restore(Restore),
     /// TPC-H against any server that speaks the Postgres protocol
@@ -52,7 +54,7 @@ pub(crate) struct Dev {
     /// Address of the first compute node; others take the next ports
     #[arg(long, env = "QUIRE_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:5433")]
     pub(crate) listen: SocketAddr,
-    /// HTTP port: /metrics, /healthz, /readyz
+    /// HTTP port: /console, /metrics, /healthz, /readyz
     #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR", default_value = "127.0.0.1:8080")]
     pub(crate) http: SocketAddr,
     /// Storage nodes
@@ -78,6 +80,8 @@ pub(crate) struct Dev {
     pub(crate) upkeep: Upkeep,
     #[command(flatten)]
     pub(crate) memory: ComputeMemory,
+    #[command(flatten)]
+    pub(crate) serving: Serving,
     /// Page cache on each node's disk
     #[arg(long, env = "QUIRE_CACHE_DISK", value_name = "SIZE", default_value = "20GiB")]
     pub(crate) cache_disk: ByteSize,
@@ -162,15 +166,11 @@ pub(crate) struct Upkeep {
 
 #[derive(Debug, Args)]
 pub(crate) struct Compute {
-    /// Addresses of the storage nodes
-    #[arg(long, env = "QUIRE_STORAGE", value_name = "ADDR", value_delimiter = ',', required = true)]
-    pub(crate) storage: Vec<String>,
-    /// Address to listen on
-    #[arg(long, env = "QUIRE_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:5433")]
-    pub(crate) listen: SocketAddr,
-    /// HTTP port: /metrics, /healthz, /readyz
-    #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR")]
-    pub(crate) http: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) member: Member,
+    /// Group of compute nodes that this one belongs to
+    #[arg(long, env = "QUIRE_GROUP", value_name = "NAME", default_value = quire_sql::DEFAULT_GROUP, value_parser = group_name)]
+    pub(crate) group: String,
     /// Directory of the page cache; by default there is none on disk
     #[arg(long, env = "QUIRE_CACHE_DIR", value_name = "DIR")]
     pub(crate) cache_dir: Option<PathBuf>,
@@ -178,11 +178,83 @@ pub(crate) struct Compute {
     #[arg(long, env = "QUIRE_CACHE_DISK", value_name = "SIZE", default_value = "20GiB")]
     pub(crate) cache_disk: ByteSize,
     #[command(flatten)]
+    pub(crate) memory: ComputeMemory,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Proxy {
+    #[command(flatten)]
+    pub(crate) member: Member,
+    /// Connections at once; more get 53300
+    #[arg(long, env = "QUIRE_MAX_CONNECTIONS", value_name = "N", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) max_connections: u32,
+    /// After SIGTERM, go on serving the open connections for so long before draining
+    #[arg(long, env = "QUIRE_LINGER", value_name = "TIME", default_value = "0s", value_parser = duration)]
+    pub(crate) linger: Duration,
+    /// Longest wait of a statement for a compute node
+    #[arg(long, env = "QUIRE_WAKE_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = duration)]
+    pub(crate) wake_timeout: Duration,
+    /// Time without work after which a group is scaled to zero; 0s for never
+    #[arg(long, env = "QUIRE_SLEEP_AFTER", value_name = "TIME", default_value = "5m", value_parser = duration)]
+    pub(crate) sleep_after: Duration,
+    /// Shell command that starts a node of the group in $QUIRE_GROUP, unless one runs
+    #[arg(long, env = "QUIRE_WAKE_COMMAND", value_name = "COMMAND")]
+    pub(crate) wake_command: Option<String>,
+    /// Shell command that stops all nodes of the group in $QUIRE_GROUP
+    #[arg(long, env = "QUIRE_SLEEP_COMMAND", value_name = "COMMAND")]
+    pub(crate) sleep_command: Option<String>,
+    /// Groups that these commands are for; by default the group named default
+    #[arg(long, env = "QUIRE_GROUPS", value_name = "NAME", value_delimiter = ',', value_parser = group_name)]
+    pub(crate) groups: Vec<String>,
+    /// Instead of commands: the Kubernetes Deployment of each group, in the proxy's namespace
+    #[arg(long, env = "QUIRE_DEPLOYMENTS", value_name = "GROUP=NAME", value_delimiter = ',', value_parser = deployment)]
+    pub(crate) deployments: Vec<(String, String)>,
+}
+
+/// What compute nodes and proxies have in common.
+#[derive(Debug, Args)]
+pub(crate) struct Member {
+    /// Addresses of the storage nodes
+    #[arg(long, env = "QUIRE_STORAGE", value_name = "ADDR", value_delimiter = ',', required = true)]
+    pub(crate) storage: Vec<String>,
+    /// Address to listen on
+    #[arg(long, env = "QUIRE_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:5433")]
+    pub(crate) listen: SocketAddr,
+    /// HTTP port: /console, /metrics, /healthz, /readyz
+    #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR")]
+    pub(crate) http: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) peer: PeerPort,
+    #[command(flatten)]
     pub(crate) node: NodeFiles,
     #[command(flatten)]
     pub(crate) access: AccessFiles,
     #[command(flatten)]
-    pub(crate) memory: ComputeMemory,
+    pub(crate) serving: Serving,
+}
+
+/// How compute nodes and proxies reach each other.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct PeerPort {
+    /// Name of this node in views; by default its host and port
+    #[arg(long, env = "QUIRE_NODE_NAME", value_name = "NAME", value_parser = short_text)]
+    pub(crate) node_name: Option<String>,
+    /// Address to listen on for compute nodes and proxies; by default a free port
+    #[arg(long, env = "QUIRE_PEER_LISTEN", value_name = "ADDR")]
+    pub(crate) peer_listen: Option<SocketAddr>,
+    /// Address at which they reach it; by default the one that storage sees
+    #[arg(long, env = "QUIRE_PEER_ADVERTISE", value_name = "ADDR", value_parser = host_and_port)]
+    pub(crate) peer_advertise: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Serving {
+    /// After SIGTERM, the time that transactions have to end
+    #[arg(long, env = "QUIRE_DRAIN_TIMEOUT", value_name = "TIME", default_value = "45s", value_parser = duration)]
+    pub(crate) drain_timeout: Duration,
+    /// Serve the console on the HTTP port
+    #[arg(long, env = "QUIRE_CONSOLE", default_value = "on")]
+    pub(crate) console: Switch,
 }
 
 /// How nodes know each other. All three or none; `quire admin certs` makes them.
@@ -246,20 +318,28 @@ pub(crate) struct ComputeMemory {
     /// Decoded pages in memory; by default what queries leave of the limit
     #[arg(long, env = "QUIRE_CACHE_MEMORY", value_name = "SIZE")]
     pub(crate) cache_memory: Option<ByteSize>,
-    /// Memory for decoded pages and all queries, which spill beyond it
-    #[arg(long, env = "QUIRE_MEMORY_LIMIT", value_name = "SIZE", default_value = "8GiB")]
-    pub(crate) memory_limit: ByteSize,
+    /// Memory for decoded pages and all queries, which spill beyond it; by default two thirds of the container's limit, or else 8GiB
+    #[arg(long, env = "QUIRE_MEMORY_LIMIT", value_name = "SIZE")]
+    pub(crate) memory_limit: Option<ByteSize>,
     /// Memory allocated at start, at most a quarter of the limit
     #[arg(long, env = "QUIRE_TOUCH_MEMORY", value_name = "SIZE", default_value = "256MiB", value_parser = touched)]
     pub(crate) touch_memory: ByteSize,
     /// Connections at once; more get 53300
     #[arg(long, env = "QUIRE_MAX_CONNECTIONS", value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_connections: u32,
+    /// Large queries at once; more wait. By default the number of processors, and at least 2
+    #[arg(long, env = "QUIRE_MAX_LARGE_QUERIES", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) max_large_queries: Option<u32>,
 }
 
 impl ComputeMemory {
+    /// A process takes up to a third more than its limit.
+    pub(crate) fn limit(&self) -> ByteSize {
+        self.memory_limit.or_else(|| crate::container::memory_limit().map(|bytes| ByteSize::b(bytes / 3 * 2))).unwrap_or(ByteSize::gib(8))
+    }
+
     pub(crate) fn touched(&self) -> ByteSize {
-        self.touch_memory.min(ByteSize::b(self.memory_limit.as_u64() / 4))
+        self.touch_memory.min(ByteSize::b(self.limit().as_u64() / 4))
     }
 }
 
@@ -438,6 +518,29 @@ fn cluster_name(text: &str) -> Result<String, String> {
         true => Ok(text.to_string()),
         false => Err("letters, digits, -, _ and . only".into()),
     }
+}
+
+/// It goes into commands' environments, and into names of Kubernetes.
+fn group_name(text: &str) -> Result<String, String> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_');
+    match (1..=63).contains(&text.len()) && text.bytes().all(is_allowed) {
+        true => Ok(text.to_string()),
+        false => Err("up to 63 small letters, digits, - and _".into()),
+    }
+}
+
+fn deployment(text: &str) -> Result<(String, String), String> {
+    let (group, name) = text.split_once('=').ok_or("expected GROUP=NAME")?;
+    Ok((group_name(group)?, cluster_name(name)?))
+}
+
+fn short_text(text: &str) -> Result<String, String> {
+    if (1..=300).contains(&text.len()) { Ok(text.to_string()) } else { Err("1 to 300 bytes".into()) }
+}
+
+fn host_and_port(text: &str) -> Result<String, String> {
+    text.rsplit_once(':').filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok()).ok_or("expected host:port")?;
+    short_text(text)
 }
 
 fn touched(text: &str) -> Result<ByteSize, String> {

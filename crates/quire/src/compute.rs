@@ -1,96 +1,199 @@
-//! `quire compute`: one compute node.
+//! `quire compute`: one compute node. A proxy is started and stopped in the same way.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
-use quire_kit::{Shutdown, task, telemetry};
+use quire_client::Peer;
+use quire_kit::{Shutdown, clock, random, task, telemetry};
 use quire_link::Trust;
-use quire_pg::{Access, PgOptions};
+use quire_pg::{Access, PgOptions, ProxyOptions, Server, Stop};
 use quire_sql::{Engine, EngineOptions};
 use tokio::net::TcpListener;
 
-use crate::cli::{Compute, ComputeMemory};
-use crate::{allocator, certs, http, life};
+use crate::cli::{Compute, ComputeMemory, Member, PeerPort, Serving, Switch};
+use crate::life::Signals;
+use crate::{allocator, certs, console, http, life};
 
 pub(crate) mod access;
+
+/// After Ctrl-C, transactions get so long to end.
+const INTERRUPT_DRAIN: Duration = Duration::from_secs(5);
+/// A connection must have said who it is by then.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What a node does with its clients.
+pub(crate) enum Role {
+    /// It runs their statements.
+    Compute { group: String, cache_dir: Option<PathBuf>, cache_disk_bytes: u64 },
+    /// It relays their sessions, and goes on with that for so long after SIGTERM.
+    Proxy(ProxyOptions, Duration),
+}
 
 /// Runs until a signal.
 pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back(args.memory.memory_limit);
+    allocator::give_back(args.memory.limit());
     allocator::touch(args.memory.touched());
-    life::ComputeThreads::start()?.run(serve(args))
+    let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64() };
+    life::ComputeThreads::start()?.run(serve(args.member, role, args.memory))
 }
 
-async fn serve(args: Compute) -> anyhow::Result<ExitCode> {
+/// Runs a node that has its process to itself.
+pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> anyhow::Result<ExitCode> {
     let metrics = http::collect_metrics()?;
-    let shutdown = Shutdown::new();
-    life::stop_at_signal(&shutdown)?;
-    let access = access::open(&args.access, &shutdown)?;
-    let storage = Storage { addresses: args.storage, trust: args.node.open()? };
-    let certificate = storage.trust.clone().map(|trust| certs::expiry::watch(trust, shutdown.clone()));
-    let node = start(args.listen, access, storage, args.cache_dir, args.cache_disk.as_u64(), args.memory, shutdown.clone()).await?;
+    let signals = life::stop_at_signal(&Shutdown::new())?;
+    let access = access::open(&args.access, &signals.stop)?;
+    let trust = args.node.open()?;
+    let certificate = trust.clone().map(|trust| certs::expiry::watch(trust, signals.stop.clone()));
+    let Member { listen, storage, peer, serving, .. } = args;
+    let node = start(NodeOptions { listen, storage, trust, peer, role, memory, serving, access }, signals).await?;
     if let Some(address) = args.http {
-        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), shutdown.clone()).await?;
+        // Until the process ends: a node that drains is watched more than any other.
+        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), node.console(), Shutdown::new()).await?;
     }
     node.stopped().await?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Where storage is.
-pub(crate) struct Storage {
-    pub(crate) addresses: Vec<String>,
-    /// By what its nodes and this one know each other.
+/// What a node is started with.
+pub(crate) struct NodeOptions {
+    pub(crate) listen: SocketAddr,
+    /// The addresses of the storage nodes.
+    pub(crate) storage: Vec<String>,
+    /// By what other nodes and this one know each other.
     pub(crate) trust: Option<Arc<Trust>>,
+    pub(crate) peer: PeerPort,
+    pub(crate) role: Role,
+    pub(crate) memory: ComputeMemory,
+    pub(crate) serving: Serving,
+    pub(crate) access: Arc<Access>,
 }
 
-/// A running compute node.
+/// A running compute node or proxy.
 pub(crate) struct ComputeNode {
     engine: Arc<Engine>,
+    console: Option<http::Console>,
+    stop: Stop,
     door: task::JoinHandle<()>,
 }
 
 /// Starts a node. It listens when this returns; storage need not be there yet.
-pub(crate) async fn start(
-    listen: SocketAddr,
-    access: Arc<Access>,
-    storage: Storage,
-    cache_dir: Option<PathBuf>,
-    cache_disk_bytes: u64,
-    memory: ComputeMemory,
-    shutdown: Shutdown,
-) -> anyhow::Result<ComputeNode> {
+pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Result<ComputeNode> {
+    let NodeOptions { listen, storage, trust, peer, role, memory, serving, access } = options;
     let listener = TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen} (--listen)"))?;
-    let address = listener.local_addr()?;
+    let peer_listener = listen_for_peers(peer.peer_listen, &storage).await?;
+    let (address, peer_address) = (listener.local_addr()?, peer_listener.local_addr()?);
+    let (group, cache_dir, cache_disk_bytes, proxy, linger) = match role {
+        Role::Compute { group, cache_dir, cache_disk_bytes } => (group, cache_dir, cache_disk_bytes, None, Duration::ZERO),
+        Role::Proxy(proxy, linger) => (String::new(), None, 0, Some(proxy), linger),
+    };
+    let node = described(peer, group, address, peer_address);
     let options = EngineOptions {
-        storage: storage.addresses,
-        trust: storage.trust,
+        large_queries_max: memory.max_large_queries.map_or(life::processors().max(2), |places| places as usize),
+        storage,
+        trust: trust.clone(),
         cache_dir,
-        cache_memory_bytes: memory.cache_memory.unwrap_or(memory.memory_limit).as_u64(),
+        cache_memory_bytes: memory.cache_memory.unwrap_or(memory.limit()).as_u64(),
         cache_disk_bytes,
-        memory_limit_bytes: memory.memory_limit.as_u64(),
-        target_partitions: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+        memory_limit_bytes: memory.limit().as_u64(),
+        target_partitions: life::processors(),
+        node: node.clone(),
     };
     let engine = Engine::start(options).await.map_err(|e| anyhow::anyhow!("{e}"))?;
-    let pg = PgOptions { connections_max: memory.max_connections as usize, ..PgOptions::default() };
-    tracing::info!(%address, "compute node is listening");
+    match proxy {
+        None => tracing::info!(%address, %peer_address, name = node.name, group = node.group, "compute node is listening"),
+        Some(_) => tracing::info!(%address, %peer_address, name = node.name, "proxy is listening"),
+    }
     // Storage need not be there yet.
     task::spawn("look for passwords", access::warn_if_open(access.clone(), engine.clone(), address));
-    let door = task::spawn("postgres port", quire_pg::serve(listener, engine.clone(), pg, access, shutdown));
-    Ok(ComputeNode { engine, door })
+    let answering = engine.clone();
+    let relayed = quire_client::serve_peers(peer_listener, trust, node.token, Box::new(move |question| answering.answer(question)));
+    let connections_max = memory.max_connections as usize;
+    let pg = PgOptions { connections_max, startup_timeout: STARTUP_TIMEOUT, own_address: reachable(peer_address), proxy };
+    let stop = Stop::default();
+    let server = Server::new(engine.clone(), pg, access.clone(), stop.clone());
+    let console =
+        (serving.console == Switch::On).then(|| http::Console { routes: console::routes(server.clone(), access.clone()), access });
+    let (reporting, steps) = (engine.clone(), stop.clone());
+    let door = task::spawn("postgres port", async move {
+        let stopping = stop_in_steps(&reporting, &steps, signals, linger, serving.drain_timeout);
+        tokio::select! {
+            () = server.serve(listener, relayed) => {}
+            _ = futures::future::join(reporting.keep_reporting(), stopping) => {}
+        }
+        reporting.leave().await;
+    });
+    Ok(ComputeNode { engine, console, stop, door })
+}
+
+/// Unless told otherwise: a free port, on loopback if all of storage is there, and else on all addresses.
+async fn listen_for_peers(given: Option<SocketAddr>, storage: &[String]) -> anyhow::Result<TcpListener> {
+    let is_here = |address: &String| {
+        let address = address.trim().trim_start_matches("http://");
+        address.starts_with("localhost:") || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+    };
+    let hosts: &[IpAddr] = match storage.iter().all(is_here) {
+        true => &[Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
+        false => &[Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()],
+    };
+    let addresses: Vec<SocketAddr> =
+        given.map_or_else(|| hosts.iter().map(|host| SocketAddr::new(*host, 0)).collect(), |given| vec![given]);
+    TcpListener::bind(&addresses[..]).await.with_context(|| format!("cannot listen on {} (--peer-listen)", addresses[0]))
+}
+
+/// An address at which this machine reaches a listener of its own. One on all addresses of IPv6 takes IPv4 too.
+fn reachable(listener: SocketAddr) -> SocketAddr {
+    if listener.ip().is_unspecified() { SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.port()) } else { listener }
+}
+
+/// The node as others will know it.
+fn described(peer: PeerPort, group: String, address: SocketAddr, peer_address: SocketAddr) -> Peer {
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| address.ip().to_string());
+    let listened = if peer_address.ip().is_unspecified() { format!(":{}", peer_address.port()) } else { peer_address.to_string() };
+    Peer {
+        id: random::u64(),
+        name: peer.node_name.unwrap_or_else(|| format!("{}:{}", machine.trim(), address.port())),
+        group,
+        address: peer.peer_advertise.unwrap_or(listened),
+        token: format!("{:032x}", random::u128()),
+        version: env!("CARGO_PKG_VERSION").to_string(),
+        processors: life::processors() as u32,
+        started_us: clock::wall().as_micros() as i64,
+        ..Peer::default()
+    }
+}
+
+async fn stop_in_steps(engine: &Engine, stop: &Stop, signals: Signals, linger: Duration, drain: Duration) {
+    signals.stop.triggered().await;
+    let (linger, drain) = if signals.interrupt.is_triggered() { (Duration::ZERO, drain.min(INTERRUPT_DRAIN)) } else { (linger, drain) };
+    engine.peers().drain();
+    stop.close.trigger();
+    if !linger.is_zero() {
+        clock::sleep(linger).await;
+    }
+    stop.drain.trigger();
+    clock::sleep(drain).await;
+    tracing::info!("the time to drain is over: the remaining sessions are ended");
+    stop.abandon.trigger();
 }
 
 impl ComputeNode {
-    /// Whether the node can serve: it reaches storage.
+    /// Whether the node takes new clients: it reaches storage, and is not stopping.
     pub(crate) fn readiness(&self) -> http::Ready {
-        let engine = self.engine.clone();
+        let (engine, close) = (self.engine.clone(), self.stop.close.clone());
         http::ready(move || {
-            let engine = engine.clone();
-            async move { engine.ready().await.map_err(|e| e.to_string()) }
+            let (engine, is_closed) = (engine.clone(), close.is_triggered());
+            async move { if is_closed { Err("the node is draining".to_string()) } else { engine.ready().await.map_err(|e| e.to_string()) } }
         })
+    }
+
+    /// Its console, unless that is turned off.
+    pub(crate) fn console(&self) -> Option<http::Console> {
+        self.console.clone()
     }
 
     /// Whether whoever reaches its port may do everything.
@@ -98,7 +201,7 @@ impl ComputeNode {
         access::is_open(access, &self.engine).await
     }
 
-    /// Completes when the node has stopped, after the shutdown was triggered.
+    /// Completes when the node has stopped, after a signal.
     pub(crate) async fn stopped(self) -> anyhow::Result<()> {
         self.door.await.context("the Postgres port failed")?;
         self.engine.close().await;

@@ -91,10 +91,10 @@ fn find_flag<'a>(command: &'a clap::Command, flag: &str) -> Option<&'a clap::Arg
     command.get_arguments().find(|arg| arg.get_long() == Some(flag))
 }
 
-/// The environment variable of a flag of `quire storage` or `quire compute`.
+/// The environment variable of a flag of `quire storage`, `quire compute` or `quire proxy`.
 fn variable_of_node_flag(flag: &str) -> Option<OsString> {
     let quire = Cli::command();
-    ["storage", "compute"].into_iter().find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
+    ["storage", "compute", "proxy"].into_iter().find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
 }
 
 /// The flag of `command` that a node's setting fills, if any, with its value. It is the flag with the same environment variable, as `--from`

@@ -10,11 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::Context;
 use quire_kit::{Shutdown, clock, telemetry};
 use quire_pg::Access;
+use quire_sql::DEFAULT_GROUP;
 use quire_storage::{CompactOptions, StorageError, StorageOptions};
 use quire_types::NodeId;
 
-use crate::cli::Dev;
-use crate::compute::{self, ComputeNode, access};
+use crate::cli::{Dev, PeerPort, Switch};
+use crate::compute::{self, ComputeNode, NodeOptions, Role, access};
 use crate::storage::Supervised;
 use crate::{allocator, http, life, storage};
 
@@ -23,7 +24,7 @@ mod group;
 /// Runs until a signal.
 pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back(args.memory.memory_limit);
+    allocator::give_back(args.memory.limit());
     allocator::touch(args.memory.touched());
     let storage_side = life::half_runtime("storage")?;
     let result = life::ComputeThreads::start()?.run(serve(args, storage_side.handle()));
@@ -34,7 +35,7 @@ pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
 async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Result<ExitCode> {
     let metrics = http::collect_metrics()?;
     let stop_compute = Shutdown::new();
-    life::stop_at_signal(&stop_compute)?;
+    let signals = life::stop_at_signal(&stop_compute)?;
     let access = access::open(&args.access, &stop_compute)?;
     std::fs::create_dir_all(&args.data_dir).with_context(|| format!("cannot make the data directory {}", args.data_dir.display()))?;
     let data_dir = args.data_dir.canonicalize()?;
@@ -52,15 +53,16 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     let mut compute_nodes: Vec<ComputeNode> = vec![];
     for i in 0..args.compute_nodes {
         let (listen, cache_dir) = (nth(args.listen, i)?, data_dir.join(format!("compute-{}", i + 1)));
-        let (access, cache_disk) = (access.clone(), args.cache_disk.as_u64());
-        let storage = compute::Storage { addresses: addresses.clone(), trust: None };
-        let node = compute::start(listen, access, storage, Some(cache_dir), cache_disk, args.memory, stop_compute.clone());
-        compute_nodes.push(node.await?);
+        let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes: args.cache_disk.as_u64() };
+        let (storage, peer, access) = (addresses.clone(), PeerPort::default(), access.clone());
+        let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving: args.serving, access };
+        compute_nodes.push(compute::start(options, signals.clone()).await?);
     }
     let parts = storage_nodes.iter().map(Supervised::readiness).chain(compute_nodes.iter().map(ComputeNode::readiness));
     // Who changed the members before that would meet our own change half way, and end the process by it.
     let is_joined = Arc::new(AtomicBool::new(false));
-    http::serve(args.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), stop_compute.clone()).await?;
+    let console = compute_nodes.first().and_then(ComputeNode::console);
+    http::serve(args.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), console, stop_storage.clone()).await?;
     let run = |node: Supervised| storage_side.spawn(run_storage(node, data_dir.clone(), stop_compute.clone()));
     let running: Vec<_> = storage_nodes.into_iter().map(run).collect();
     let joined = group::join(&group, &addresses, &stop_compute).await;
@@ -144,6 +146,10 @@ async fn announce(args: &Dev, access: &Access, compute_nodes: &[ComputeNode], st
             false => "It asks for passwords, or its settings say who may come in",
         };
         quire_kit::note!("Quire is ready. {password}:\n\n    psql -h {host} -p {port} -U quire quire\n");
+        if args.serving.console == Switch::On {
+            let host = if args.http.ip().is_unspecified() { format!("localhost:{}", args.http.port()) } else { args.http.to_string() };
+            quire_kit::note!("Its console is at http://{host}/console/\n");
+        }
     }
 }
 

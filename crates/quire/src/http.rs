@@ -1,6 +1,7 @@
-//! The HTTP port: `/metrics`, `/healthz`, `/readyz`.
+//! The HTTP port: `/metrics`, `/healthz`, `/readyz`, and the console.
 
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,17 +10,25 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::Router;
 use axum::extract::State;
+use axum::extract::connect_info::Connected;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::{IncomingStream, Listener};
 use metrics_exporter_prometheus::PrometheusHandle;
 use quire_kit::{Shutdown, clock, task, telemetry};
-use tokio::net::TcpListener;
+use quire_link::Duplex;
+use quire_pg::{Access, Browser};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 
 /// Histograms are made smaller so often, whether somebody reads them or not.
 const UPKEEP: Duration = Duration::from_secs(5);
 /// `/readyz` gives up on a part that does not say.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A client that has not finished its TLS handshake by then is gone.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether one part of the process can serve: a reason when it cannot.
 pub(crate) type Ready = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
@@ -53,7 +62,13 @@ pub(crate) fn collect_metrics() -> anyhow::Result<PrometheusHandle> {
 }
 
 /// Serves until shutdown.
-pub(crate) async fn serve(address: SocketAddr, metrics: PrometheusHandle, parts: Vec<Ready>, shutdown: Shutdown) -> anyhow::Result<()> {
+pub(crate) async fn serve(
+    address: SocketAddr,
+    metrics: PrometheusHandle,
+    parts: Vec<Ready>,
+    console: Option<Console>,
+    shutdown: Shutdown,
+) -> anyhow::Result<()> {
     let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} (--http)"))?;
     tracing::info!(address = %listener.local_addr()?, "HTTP port is open");
     let port = Port { metrics, parts: Arc::new(parts) };
@@ -62,6 +77,9 @@ pub(crate) async fn serve(address: SocketAddr, metrics: PrometheusHandle, parts:
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readiness))
         .with_state(port);
+    let (routes, access) = console.map(|console| (console.routes, console.access)).unzip();
+    let router = router.merge(routes.unwrap_or_default()).into_make_service_with_connect_info::<Client>();
+    let listener = Connections::of(listener, access)?;
     task::spawn("http", async move {
         let served = axum::serve(listener, router).with_graceful_shutdown(async move { shutdown.triggered().await });
         if let Err(error) = served.await {
@@ -69,6 +87,81 @@ pub(crate) async fn serve(address: SocketAddr, metrics: PrometheusHandle, parts:
         }
     });
     Ok(())
+}
+
+/// The console's routes, and the certificate for browsers.
+#[derive(Clone)]
+pub(crate) struct Console {
+    pub(crate) routes: Router,
+    pub(crate) access: Arc<Access>,
+}
+
+/// Who has connected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Client(pub(crate) Browser);
+
+impl Connected<IncomingStream<'_, Connections>> for Client {
+    fn connect_info(stream: IncomingStream<'_, Connections>) -> Client {
+        *stream.remote_addr()
+    }
+}
+
+/// The port's connections. Where there is a certificate, a client may begin with TLS or without.
+struct Connections {
+    address: SocketAddr,
+    accepted: mpsc::Receiver<(Box<dyn Duplex>, Client)>,
+}
+
+impl Connections {
+    fn of(mut listener: TcpListener, access: Option<Arc<Access>>) -> io::Result<Connections> {
+        let (address, (ready, accepted)) = (listener.local_addr()?, mpsc::channel(1));
+        task::spawn("http port", async move {
+            loop {
+                let (stream, from) = tokio::select! {
+                    accepted = Listener::accept(&mut listener) => accepted,
+                    () = ready.closed() => return,
+                };
+                let (ready, access) = (ready.clone(), access.clone());
+                task::spawn("http handshake", async move {
+                    match clock::timeout(HANDSHAKE_TIMEOUT, shake_hands(stream, from, access)).await {
+                        // Nobody receives once the port has closed.
+                        Ok(Ok(connection)) => drop(ready.send(connection).await),
+                        Ok(Err(error)) => tracing::debug!(%from, %error, "a connection to the HTTP port has failed"),
+                        Err(_) => tracing::debug!(%from, "a connection to the HTTP port has not begun in time"),
+                    }
+                });
+            }
+        });
+        Ok(Connections { address, accepted })
+    }
+}
+
+async fn shake_hands(stream: TcpStream, from: SocketAddr, access: Option<Arc<Access>>) -> io::Result<(Box<dyn Duplex>, Client)> {
+    const TLS_HANDSHAKE: u8 = 0x16;
+    let (browser, mut first) = (Browser { from, to: stream.local_addr()?, is_encrypted: false }, [0]);
+    match access.and_then(|access| access.https()) {
+        Some(https) if stream.peek(&mut first).await? == 1 && first == [TLS_HANDSHAKE] => {
+            Ok((Box::new(https.accept(stream).await?), Client(Browser { is_encrypted: true, ..browser })))
+        }
+        _ => Ok((Box::new(stream), Client(browser))),
+    }
+}
+
+impl Listener for Connections {
+    type Io = Box<dyn Duplex>;
+    type Addr = Client;
+
+    async fn accept(&mut self) -> (Self::Io, Client) {
+        match self.accepted.recv().await {
+            Some(connection) => connection,
+            // The process ends.
+            None => std::future::pending().await,
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<Client> {
+        Ok(Client(Browser { from: self.address, to: self.address, is_encrypted: false }))
+    }
 }
 
 async fn render(State(port): State<Port>) -> Response {

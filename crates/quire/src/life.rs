@@ -52,7 +52,7 @@ impl ComputeThreads {
 /// with it the holder of the lock, so the limit is far above the number of connections. Threads are started only when they are needed.
 const WAITING_THREADS_MAX: usize = 1 << 16;
 
-fn processors() -> usize {
+pub(crate) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, |n| n.get())
 }
 
@@ -78,12 +78,22 @@ pub(crate) fn short(work: impl Future<Output = anyhow::Result<ExitCode>>) -> any
     runtime("quire")?.block_on(work)
 }
 
+/// What a process has been told.
+#[derive(Clone)]
+pub(crate) struct Signals {
+    /// To stop.
+    pub(crate) stop: Shutdown,
+    /// By Ctrl-C, where a person waits.
+    pub(crate) interrupt: Shutdown,
+}
+
 /// Triggers `shutdown` at SIGINT or SIGTERM; a second signal ends the process at once.
-pub(crate) fn stop_at_signal(shutdown: &Shutdown) -> anyhow::Result<()> {
+pub(crate) fn stop_at_signal(shutdown: &Shutdown) -> anyhow::Result<Signals> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
-    let shutdown = shutdown.clone();
+    let signals = Signals { stop: shutdown.clone(), interrupt: Shutdown::new() };
+    let Signals { stop: shutdown, interrupt: interrupted } = signals.clone();
     task::spawn("signals", async move {
         loop {
             let signal = tokio::select! {
@@ -95,8 +105,11 @@ pub(crate) fn stop_at_signal(shutdown: &Shutdown) -> anyhow::Result<()> {
                 std::process::exit(130);
             }
             tracing::info!(signal, "stopping");
+            if signal == "SIGINT" {
+                interrupted.trigger();
+            }
             shutdown.trigger();
         }
     });
-    Ok(())
+    Ok(signals)
 }

@@ -1,9 +1,9 @@
 //! `quire`: one program for every role.
 //!
 //! Top down: `cli` says what can be asked for, `config` fills in what the command line leaves out, then one module a command:
-//! `storage` and `compute` run one node each, `dev` several of both in one process, `admin` asks a running service, `members` changes who it is, `restore` needs only the
+//! `storage`, `compute` and `proxy` run one node each, `dev` several of both in one process, `admin` asks a running service, `members` changes who it is, `restore` needs only the
 //! object store, `generate` prints completions and pages of the manual from the program's own definitions. A node's life (start, signals,
-//! clean stop) is in `life`, its HTTP port in `http`, how it keeps memory in `allocator`, how many files it may have open in `open_files`.
+//! clean stop) is in `life`, its HTTP port in `http` and `console`, how it keeps memory in `allocator`, how many files it may have open in `open_files`.
 //! Everything that makes it a database is in the other crates.
 #![forbid(unsafe_code)]
 // `quire_kit::say` and `note` do not panic when their reader has gone.
@@ -20,12 +20,15 @@ mod admin;
 mod allocator;
 mod certs;
 mod compute;
+mod console;
 mod dev;
 mod generate;
 mod members;
+mod proxy;
 mod restore;
 mod storage;
 
+mod container;
 mod http;
 mod life;
 mod open_files;
@@ -39,7 +42,7 @@ fn main() -> ExitCode {
         Err(config::Failure::Clap(error)) => error.exit(),
         Err(config::Failure::File(error)) => return failed(&error),
     };
-    if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Compute(_)) {
+    if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Compute(_) | Command::Proxy(_)) {
         open_files::allow_all();
         allocator::with_options();
     }
@@ -47,6 +50,7 @@ fn main() -> ExitCode {
         Command::Dev(args) => dev::run(args),
         Command::Storage(args) => storage::run(args),
         Command::Compute(args) => compute::run(args),
+        Command::Proxy(args) => proxy::run(args),
         Command::Restore(args) => life::short(restore::run(args)),
         Command::Tpch(args) => life::short(quire_bench::main_tpch(args)),
         Command::Bench(cli::Bench::Commits(args)) => life::short(quire_bench::main_commits(args)),

@@ -40,7 +40,7 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
     let node = Supervised::start(options, shutdown.clone()).await?;
     tracing::info!(address = %node.address, "storage node is listening");
     if let Some(address) = http_address {
-        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), shutdown).await?;
+        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), None, shutdown).await?;
     }
     match node.run().await {
         Err(error @ StorageError::Removed(_)) => {

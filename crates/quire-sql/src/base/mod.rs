@@ -16,4 +16,5 @@ pub(crate) mod result;
 pub(crate) mod settings;
 pub(crate) mod time_zone;
 pub(crate) mod transaction_modes;
+pub mod wire_oids;
 pub(crate) mod work;

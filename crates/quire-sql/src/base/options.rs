@@ -4,14 +4,22 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use quire_client::Peer;
 use quire_link::Trust;
 use quire_types::{Access, FIRST_ROLE, RoleDef, StoredPassword};
 
 use crate::base::keepalive::Keepalive;
 
+/// The group of compute nodes that name none, and of clients that choose none.
+pub const DEFAULT_GROUP: &str = "default";
+
 /// What a compute node is started with.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct EngineOptions {
+    /// The node as others know it.
+    pub node: Peer,
+    /// Large queries that run at once.
+    pub large_queries_max: usize,
     /// Addresses of storage nodes, `host:port`.
     pub storage: Vec<String>,
     /// By what they and this node know each other; `None` for everybody, in clear.
@@ -56,6 +64,11 @@ impl Login {
         self.role.is_some()
     }
 
+    /// The role's id, if there is such a role.
+    pub fn role_id(&self) -> Option<u32> {
+        self.role.as_ref().map(|role| role.id.0)
+    }
+
     /// Whether it is the one that is there from the start.
     pub fn is_first(&self) -> bool {
         self.role.as_ref().is_some_and(|role| role.id == FIRST_ROLE.0)
@@ -84,7 +97,7 @@ impl Login {
 }
 
 /// How a client's connection is encrypted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Encryption {
     /// As `TLSv1.3`.
     pub version: String,
@@ -121,4 +134,14 @@ pub struct SessionOptions {
     pub keepalive: Keepalive,
     /// The connection's process id as told to the client in BackendKeyData (`pg_backend_pid()`).
     pub backend_pid: i32,
+    /// What a cancel request for it has to know.
+    pub cancel_secret: Vec<u8>,
+    /// The group of compute nodes that serves it.
+    pub group: String,
+    /// The name of the proxy that relays it.
+    pub proxy: Option<String>,
+    /// When it began on another node, in microseconds since 1970.
+    pub began: Option<i64>,
+    /// It reads the console's figures, and is not counted in them.
+    pub is_monitor: bool,
 }

@@ -92,6 +92,10 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         "Groups that come one after the other, and few groups of short strings, need no hash table.",
     ),
     p("quire.explain_operators", "off", Kind::Bool, "EXPLAIN shows every operator of the engine, in the place of PostgreSQL's nodes."),
+    Parameter {
+        context: Context::Backend,
+        ..p("quire.group", "", Kind::Name, "The group of compute nodes that serves the session; chosen when it connects.")
+    },
     p("quire.hash_joins", "on", Kind::Bool, "Joins keep one side in memory where it fits; off has them sort both at once."),
     p("quire.join_keys", "on", Kind::Bool, "Scans know which keys the other side of a join has."),
     p("quire.join_reordering", "on", Kind::Bool, "Joins run in the order of least estimated cost."),

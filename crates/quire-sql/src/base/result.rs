@@ -13,6 +13,9 @@ use crate::SqlError;
 use crate::base::cancel::Lifetime;
 use crate::values::{Home, Style, ValueError, coerce, named};
 
+/// What is said of a prepared statement that would now give other columns.
+pub const CHANGED_RESULT: &str = "cached plan must not change result type";
+
 /// A NOTICE or WARNING for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {

@@ -101,6 +101,18 @@ pub(crate) struct Planning {
     pub(crate) hash_joins: bool,
 }
 
+/// The parameters of a session that moves to another node.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct SettingsState {
+    values: BTreeMap<String, String>,
+    begun: BTreeMap<String, String>,
+    custom: BTreeMap<String, String>,
+}
+
+/// The parameter that chooses a group of compute nodes.
+pub(crate) const GROUP: &str = "quire.group";
+
 /// Parameters that say who the session is.
 pub(crate) const IDENTITY: [&str; 2] = ["session_authorization", "role"];
 
@@ -139,7 +151,7 @@ impl Settings {
     /// With the values that describe a session's socket, node and database.
     pub(crate) fn of_session(self, options: &SessionOptions, database: &DatabaseDef) -> Settings {
         let on = if options.offers_tls { "on" } else { "off" };
-        let node = [("ssl", on.to_string()), ("max_connections", options.connections_max.to_string())];
+        let node = [("ssl", on.to_string()), ("max_connections", options.connections_max.to_string()), (GROUP, options.group.clone())];
         let address = |at: &SocketAddr| [("listen_addresses", at.ip().to_canonical().to_string()), ("port", at.port().to_string())];
         let locale = Category::ALL.map(|category| (category.name(), category.of(database).to_string()));
         let fixed = node.into_iter().chain(options.local.iter().flat_map(address)).chain(locale).collect();
@@ -305,6 +317,26 @@ impl Settings {
     /// Whether all parameters have the same values.
     pub(crate) fn sets_same(&self, other: &Settings) -> bool {
         self.values == other.values && self.custom == other.custom
+    }
+
+    pub(crate) fn state(&self) -> SettingsState {
+        let owned = |values: &BTreeMap<&str, String>| values.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
+        SettingsState { values: owned(&self.values), begun: owned(&self.begun), custom: self.custom.clone() }
+    }
+
+    /// Whether the parameters are still in this state.
+    pub(crate) fn is_in(&self, state: &SettingsState) -> bool {
+        let values = self.values.iter().map(|(name, value)| (*name, value));
+        self.custom == state.custom && values.eq(state.values.iter().map(|(name, value)| (name.as_str(), value)))
+    }
+
+    /// Takes the parameters that the session had on another node, which has checked them. 42704 for one that this version lacks.
+    pub(crate) fn adopt(&mut self, state: &SettingsState) -> Result<(), SqlError> {
+        let known = |(name, value): (&String, &String)| Ok((parameter(name).ok_or_else(|| unknown(name))?.name, value.clone()));
+        self.values = state.values.iter().map(known).collect::<Result<_, SqlError>>()?;
+        self.begun = state.begun.iter().map(known).collect::<Result<_, SqlError>>()?;
+        (self.custom, self.notices, self.in_force) = (state.custom.clone(), vec![], OnceLock::new());
+        Ok(())
     }
 
     /// ROLLBACK: everything as it was, with a ParameterStatus for what differs.

@@ -13,6 +13,11 @@ pub(crate) fn task_context(state: &dyn PlannerSession) -> Arc<TaskContext> {
     of_parts(state.session_id().to_owned(), state.runtime_env().clone(), state.config().clone())
 }
 
+/// The same settings with other memory.
+pub(crate) fn with_runtime(task: &TaskContext, runtime: RuntimeEnv) -> Arc<TaskContext> {
+    of_parts(task.session_id(), Arc::new(runtime), task.session_config().clone())
+}
+
 pub(super) fn of_parts(session: String, runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Arc<TaskContext> {
     Arc::new(TaskContext::new(None, session, config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime))
 }

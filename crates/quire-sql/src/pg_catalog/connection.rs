@@ -12,7 +12,7 @@ use quire_types::SqlType;
 use crate::pg_catalog::rows::{Row, int, text, truth};
 use crate::pg_catalog::server::{may_watch, moment};
 use crate::pg_catalog::udf::{Body, register_all, repeat, wrong_argument};
-use crate::transaction::open_sessions::OpenSession;
+use crate::transaction::cluster::SeenSession;
 use crate::transaction::scope::ScopeCell;
 use crate::values::Home;
 use crate::{SqlError, values};
@@ -45,12 +45,12 @@ fn started(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, Sq
     moment(Some(cell.open_sessions().since)).to_array_of_size(rows).map_err(|error| SqlError::internal(error.to_string()))
 }
 
-/// `pg_stat_ssl`: the sessions of this node.
-pub(super) fn encryption(cell: &ScopeCell) -> Vec<Row> {
+/// `pg_stat_ssl`: the sessions of all nodes.
+pub(super) fn encryption(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row> {
     let catalog = cell.catalog();
-    let row = |session: Arc<OpenSession>| {
+    let row = |session: SeenSession| {
         let mut row = Row::from([("pid", int(session.pid))]);
-        if !may_watch(cell, &catalog, &session) {
+        if !may_watch(cell, &catalog, &session.user) {
             return row;
         }
         row.insert("ssl", truth(session.encryption.is_some()));
@@ -64,5 +64,5 @@ pub(super) fn encryption(cell: &ScopeCell) -> Vec<Row> {
         }
         row
     };
-    cell.open_sessions().all().into_iter().map(row).collect()
+    sessions.into_iter().map(row).collect()
 }

@@ -8,6 +8,7 @@
 mod access;
 mod advisory_functions;
 mod classes;
+mod cluster_views;
 mod comments;
 mod connection;
 mod constraints;
@@ -116,12 +117,12 @@ impl SystemSchema {
             if let Some(refusal) = secrets_refusal(name).filter(|_| !self.cell.permits.has_secrets()) {
                 return Ok(Some(Arc::new(RefusedRelation { schema, refusal }) as Arc<dyn TableProvider>));
             }
-            let from_storage = match name {
+            let from_others = match name {
                 "quire_holds" => Some(holds::rows(&self.client, &self.cell).await),
                 "pg_locks" => Some(locks::rows(&self.client, &self.cell).await),
-                _ => None,
+                _ => Box::pin(cluster_views::rows(name, &self.client, &self.cell)).await,
             };
-            if let Some(rows) = from_storage {
+            if let Some(rows) = from_others {
                 let rows = rows.map_err(|e| DataFusionError::External(Box::new(e)))?;
                 let batch = rows::batch(relation, &schema, &rows)?;
                 return Ok(Some(Arc::new(MemTable::try_new(schema, vec![vec![batch]])?) as Arc<dyn TableProvider>));
@@ -215,7 +216,6 @@ impl SystemSchema {
             "pg_available_extensions" => extensions::available(seen.catalog),
             "pg_available_extension_versions" => extensions::versions(seen.catalog),
             "pg_timezone_names" => time_zones::rows(),
-            "pg_stat_ssl" => connection::encryption(&self.cell),
             "pg_database" => server::databases(seen.catalog),
             "pg_roles" => access::roles(seen.catalog, false),
             "pg_authid" => access::roles(seen.catalog, true),
@@ -226,8 +226,6 @@ impl SystemSchema {
             "pg_default_acl" => access::defaults(seen.catalog),
             "pg_db_role_setting" => access::role_settings(seen.catalog),
             "pg_settings" => server::settings(&self.cell),
-            "pg_stat_activity" => server::activity(&self.cell),
-            "pg_stat_statements" => statements::rows(&self.cell),
             "pg_prepared_statements" => server::prepared_statements(&self.cell),
             "pg_cursors" => server::cursors(&self.cell),
             "pg_stat_all_tables" | "pg_stat_user_tables" | "pg_statio_all_tables" | "pg_statio_user_tables" => {

@@ -83,6 +83,10 @@ pub(crate) fn count(value: usize) -> ScalarValue {
     ScalarValue::Int64(i64::try_from(value).ok())
 }
 
+pub(crate) fn figure(value: u64) -> ScalarValue {
+    ScalarValue::Int64(i64::try_from(value).ok())
+}
+
 pub(crate) fn truth(value: bool) -> ScalarValue {
     ScalarValue::Boolean(Some(value))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, SqlType, TEMPLATE_DATABASE, TableDef, ViewDef};
+use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, SqlType, TEMPLATE_DATABASE, TableDef, ViewDef};
 
 use crate::base::locale::Category;
 use crate::base::parameter::{Kind, Parameter};
@@ -14,7 +14,8 @@ use crate::pg_catalog::rows::{Row, int, oid, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, indexes, viewdef};
 use crate::postgres::oids::{database_oid, schema_name};
-use crate::transaction::open_sessions::{OpenSession, Wait};
+use crate::transaction::cluster::SeenSession;
+use crate::transaction::open_sessions::OpenSession;
 use crate::transaction::progress::Work;
 use crate::transaction::scope::ScopeCell;
 
@@ -70,11 +71,23 @@ pub(super) fn settings(cell: &ScopeCell) -> Vec<Row> {
     parameters::all().into_iter().map(row).collect()
 }
 
-/// Whether the session's role may see what another session does.
-pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, session: &OpenSession) -> bool {
-    let role = cell.identity().map_or(PUBLIC, |identity| identity.current);
-    let has_rights_of = |name: &str| catalog.access.role_named(name).is_some_and(|other| catalog.access.has_rights_of(role, other.id));
-    has_rights_of("pg_read_all_stats") || has_rights_of(&session.user)
+pub(super) fn role(cell: &ScopeCell) -> RoleId {
+    cell.identity().map_or(PUBLIC, |identity| identity.current)
+}
+
+/// Whether the session's role may read all statistics.
+pub(super) fn sees_all(cell: &ScopeCell, catalog: &Catalog) -> bool {
+    catalog.access.role_named("pg_read_all_stats").is_some_and(|all| catalog.access.has_rights_of(role(cell), all.id))
+}
+
+/// Whether the session's role may see the statements of another role.
+pub(super) fn sees_statements_of(cell: &ScopeCell, catalog: &Catalog, other: RoleId) -> bool {
+    sees_all(cell, catalog) || catalog.access.has_rights_of(role(cell), other)
+}
+
+/// Whether the session's role may see what the sessions of a user do.
+pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, user: &str) -> bool {
+    catalog.access.role_named(user).map_or_else(|| sees_all(cell, catalog), |user| sees_statements_of(cell, catalog, user.id))
 }
 
 /// `pg_stat_progress_copy` or `pg_stat_progress_create_index`: such work of this node's sessions.
@@ -84,7 +97,7 @@ pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
         let progress = session.progress().filter(|progress| matches!(progress.work, Work::CopyFrom | Work::CopyTo) == of_copies)?;
         let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));
         let mut row = Row::from([("pid", int(session.pid)), ("datid", ScalarValue::Int64(database)), ("datname", text(&session.database))]);
-        if !may_watch(cell, &catalog, &session) {
+        if !may_watch(cell, &catalog, &session.user) {
             return Some(row);
         }
         let done = progress.done();
@@ -109,15 +122,14 @@ pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
     cell.open_sessions().all().into_iter().filter_map(row).collect()
 }
 
-/// `pg_stat_activity`: the sessions of this node.
-pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
+/// `pg_stat_activity`: the sessions of all nodes.
+pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row> {
     let catalog = cell.catalog();
     let access = &catalog.access;
-    let row = |session: Arc<OpenSession>| {
-        let doing = session.doing();
+    let row = |session: SeenSession| {
         let user = access.role_named(&session.user).map(|role| role.id);
         let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));
-        if !may_watch(cell, &catalog, &session) {
+        if !may_watch(cell, &catalog, &session.user) {
             return Row::from([
                 ("datid", ScalarValue::Int64(database)),
                 ("datname", text(&session.database)),
@@ -127,7 +139,7 @@ pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
                 ("query", text("<insufficient privilege>")),
             ]);
         }
-        let (wait_type, wait) = session.wait().map(Wait::names).unzip();
+        let (wait_type, wait) = session.wait.unzip();
         let (address, port) = session.client.map(|client| (client.ip().to_canonical().to_string(), i64::from(client.port()))).unzip();
         Row::from([
             ("datid", ScalarValue::Int64(database)),
@@ -135,21 +147,21 @@ pub(super) fn activity(cell: &ScopeCell) -> Vec<Row> {
             ("pid", int(session.pid)),
             ("usesysid", ScalarValue::Int64(user.map(|user| user.0.into()))),
             ("usename", text(&session.user)),
-            ("application_name", text(session.application())),
+            ("application_name", text(session.application)),
             ("client_addr", ScalarValue::Utf8(address)),
             ("client_port", ScalarValue::Int64(port)),
             ("backend_start", moment(Some(session.began))),
-            ("xact_start", moment(doing.transaction_began)),
-            ("query_start", moment(doing.statement_began)),
-            ("state_change", moment(Some(doing.since))),
-            ("wait_event_type", ScalarValue::Utf8(wait_type.map(String::from))),
-            ("wait_event", ScalarValue::Utf8(wait.map(String::from))),
-            ("state", text(doing.state.name())),
-            ("query", text(doing.text())),
+            ("xact_start", moment(session.transaction_began)),
+            ("query_start", moment(session.statement_began)),
+            ("state_change", moment(Some(session.state_since))),
+            ("wait_event_type", ScalarValue::Utf8(wait_type)),
+            ("wait_event", ScalarValue::Utf8(wait)),
+            ("state", text(session.state)),
+            ("query", text(session.text)),
             ("backend_type", text("client backend")),
         ])
     };
-    cell.open_sessions().all().into_iter().map(row).collect()
+    sessions.into_iter().map(row).collect()
 }
 
 /// `pg_prepared_statements`.

@@ -22,7 +22,8 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::pg_catalog::udf::{argument, nothing, register_function, wrong_argument};
 use crate::syntax::session_calls::{AWAITED_SLEEP, SLEEP};
-use crate::transaction::open_sessions::{OpenSession, Wait, now};
+use crate::transaction::cluster::{Question, SeenSession};
+use crate::transaction::open_sessions::{Wait, now};
 use crate::transaction::scope::ScopeCell;
 
 /// How often one who waits on a thread of its own looks whether its statement is still wanted, and for what it waits.
@@ -43,9 +44,9 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     context.register_udf(AsyncScalarUDF::new(Arc::new(sleep)).into_scalar_udf());
     register_function(context, cell, "pg_cancel_backend", DataType::Boolean, |cell, args, _| {
         each_session(args, |pid, _| {
-            let Some(session) = cell.open_sessions().find(pid) else { return Ok(not_there(cell, pid)) };
+            let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "cancel query")?;
-            session.cancel();
+            signal(cell, pid, Question::Cancel(pid));
             // It may be this very statement.
             wanted()?;
             Ok(true)
@@ -54,9 +55,9 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_function(context, cell, "pg_terminate_backend", DataType::Boolean, |cell, args, _| {
         each_session(args, |pid, timeout| {
             let timeout = u64::try_from(timeout).map_err(|_| SqlError::new("22003", "\"timeout\" must not be negative"))?;
-            let Some(session) = cell.open_sessions().find(pid) else { return Ok(not_there(cell, pid)) };
+            let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "terminate process")?;
-            session.end();
+            signal(cell, pid, Question::Terminate(pid));
             if pid == cell.backend_pid() {
                 wait_here(OWN_END)?;
             }
@@ -65,8 +66,21 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     });
 }
 
+/// The session with this pid, on this node or another.
+fn find(cell: &ScopeCell, pid: i32) -> Option<SeenSession> {
+    let question = Question::Sessions(Some(pid));
+    cell.open_sessions().answer(&question).sessions.pop().or_else(|| task::wait(cell.ask_all(question)).sessions.pop())
+}
+
+fn signal(cell: &ScopeCell, pid: i32, signal: Question) {
+    match cell.open_sessions().find(pid) {
+        Some(_) => cell.open_sessions().answer(&signal),
+        None => task::wait(cell.ask_all(signal)),
+    };
+}
+
 /// 42501 for a session of a role that the session's own is no member of.
-fn may_signal(cell: &ScopeCell, session: &OpenSession, what: &str) -> Result<(), SqlError> {
+fn may_signal(cell: &ScopeCell, session: &SeenSession, what: &str) -> Result<(), SqlError> {
     let (role, catalog) = (cell.identity()?.current, cell.catalog());
     let access = &catalog.access;
     let user = access.role_named(&session.user);
@@ -96,7 +110,7 @@ fn not_there(cell: &ScopeCell, pid: i32) -> bool {
 /// Whether the session ends in so many milliseconds; if not, the client is told.
 fn is_gone_within(cell: &ScopeCell, pid: i32, timeout: u64) -> Result<bool, SqlError> {
     let began = clock::now();
-    while cell.open_sessions().find(pid).is_some() {
+    while find(cell, pid).is_some() {
         if began.elapsed() >= Duration::from_millis(timeout) {
             let unit = if timeout == 1 { "millisecond" } else { "milliseconds" };
             cell.settings().lock().warn(format!("backend with PID {pid} did not terminate within {timeout} {unit}"));

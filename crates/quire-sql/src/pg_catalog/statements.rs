@@ -1,4 +1,4 @@
-//! `pg_stat_statements`: what the statements of this node have cost, and `pg_stat_statements_reset`, which begins anew.
+//! `pg_stat_statements`: what the statements of all nodes have cost, and `pg_stat_statements_reset`, which begins anew.
 
 use std::sync::Arc;
 
@@ -7,12 +7,15 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
-use quire_types::{PUBLIC, RoleId};
+use quire_kit::task;
+use quire_types::RoleId;
 
 use crate::SqlError;
-use crate::pg_catalog::rows::{Row, int, oid, text, truth};
+use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
+use crate::pg_catalog::server::sees_statements_of;
 use crate::pg_catalog::udf::{register_function, repeat, wrong_argument};
 use crate::postgres::oids::{database_of_oid, database_oid};
+use crate::transaction::cluster::Question;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::statement_totals::Total;
 
@@ -36,36 +39,32 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         let [role, database, shape] = given;
         let database = if database == 0 { None } else { database_of_oid(database) };
         let role = u32::try_from(role).ok().filter(|role| *role != 0).map(RoleId);
-        cell.open_sessions().statements.reset(database, role, Some(shape).filter(|shape| *shape != 0));
+        task::wait(cell.ask_all(Question::ResetTotals(database, role, Some(shape).filter(|shape| *shape != 0))));
         Ok(repeat(Some(""), rows))
     });
 }
 
 /// Others' texts are for those who may read all statistics.
-pub(super) fn rows(cell: &ScopeCell) -> Vec<Row> {
+pub(super) fn rows(cell: &ScopeCell, totals: Vec<Total>) -> Vec<Row> {
     let catalog = cell.catalog();
-    let role = cell.identity().map_or(PUBLIC, |identity| identity.current);
-    let access = &catalog.access;
-    let sees_all = access.role_named("pg_read_all_stats").is_some_and(|all| access.has_rights_of(role, all.id));
-    let number = |value: u64| ScalarValue::Int64(i64::try_from(value).ok());
     let time = |value: f64| ScalarValue::Float64(Some(value));
     let row = |total: Total| {
-        let is_seen = sees_all || access.has_rights_of(role, total.role);
+        let is_seen = sees_statements_of(cell, &catalog, total.role);
         let mut row = Row::from([
             ("userid", oid(total.role.0)),
             ("dbid", oid(database_oid(total.database))),
             ("toplevel", truth(true)),
-            ("queryid", ScalarValue::Int64(is_seen.then_some(total.shape.id))),
-            ("query", text(if is_seen { &total.shape.text } else { "<insufficient privilege>" })),
-            ("calls", number(total.calls)),
+            ("queryid", ScalarValue::Int64(is_seen.then_some(total.shape_id))),
+            ("query", text(if is_seen { &total.text } else { "<insufficient privilege>" })),
+            ("calls", figure(total.calls)),
             ("total_exec_time", time(total.sum)),
             ("min_exec_time", time(total.min)),
             ("max_exec_time", time(total.max)),
             ("mean_exec_time", time(total.mean)),
             ("stddev_exec_time", time(total.deviation())),
-            ("rows", number(total.rows)),
-            ("shared_blks_hit", number(total.pages_memory)),
-            ("shared_blks_read", number(total.pages_read)),
+            ("rows", figure(total.rows)),
+            ("shared_blks_hit", figure(total.pages_memory)),
+            ("shared_blks_read", figure(total.pages_read)),
         ]);
         // What is not told apart, or not there, is 0, as PostgreSQL has it when it does not track it.
         for name in NOT_TRACKED {
@@ -73,7 +72,7 @@ pub(super) fn rows(cell: &ScopeCell) -> Vec<Row> {
         }
         row
     };
-    cell.open_sessions().statements.all().into_iter().map(row).collect()
+    totals.into_iter().filter(|total| total.calls > 0).map(row).collect()
 }
 
 const NOT_TRACKED: [&str; 29] = [

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use arrow::array::Int64Array;
 use arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_types::{Catalog, TableDef};
 
 use crate::SqlError;
-use crate::pg_catalog::rows::{Row, count, int, oid, text};
+use crate::pg_catalog::rows::{Row, count, figure, oid, text};
 use crate::pg_catalog::udf::{nothing, register_function};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{database_oid, index_oid, schema_name};
@@ -34,10 +33,6 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         cell.source().usage.forget(|table| catalog.tables.contains_key(&table));
         Ok(nothing(std::iter::repeat_n(true, rows)))
     });
-}
-
-fn figure(number: u64) -> ScalarValue {
-    int(number as i64)
 }
 
 fn named(catalog: &Catalog, table: &TableDef) -> Row {

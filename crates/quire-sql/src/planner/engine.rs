@@ -8,7 +8,7 @@ use datafusion::execution::SessionState;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::prelude::SessionContext;
-use quire_client::StorageClient;
+use quire_client::{Peers, StorageClient};
 use quire_functions::functions::Functions;
 use quire_types::{Catalog, DatabaseDef};
 
@@ -18,6 +18,7 @@ use crate::planner::function_service::RunFunctions;
 use crate::planner::plan_cache::Plans;
 use crate::planner::statement_context::StatementContext;
 use crate::table::page_reader::PageColumns;
+use crate::transaction::admission::Admission;
 use crate::transaction::databases::DatabaseViews;
 use crate::transaction::joint::Hosts;
 use crate::transaction::notifications::Listeners;
@@ -36,6 +37,9 @@ pub struct Engine {
     pub(crate) plans: Arc<Plans>,
     pub(crate) references: References,
     pub(crate) open_sessions: Arc<OpenSessions>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) memory_limit_bytes: u64,
     pub(crate) databases: DatabaseViews,
     pub(crate) listeners: Arc<Listeners>,
     /// In how many partitions queries run, unless a session sets it.

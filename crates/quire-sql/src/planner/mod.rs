@@ -74,6 +74,8 @@ pub(crate) mod per_row_subqueries;
 pub(crate) mod pg_operators;
 pub(crate) mod plan_cache;
 pub(crate) mod query;
+pub(crate) mod query_run;
+pub(crate) mod query_size;
 mod range_operators;
 pub(crate) mod recursive_types;
 pub(crate) mod refused_relation;

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewBuilder, new_null_array};
 use arrow::compute::{CastOptions, cast, cast_with_options};
@@ -10,20 +9,15 @@ use arrow::datatypes::{DataType, Field, Fields, Schema, TimestampMicrosecondType
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
-use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool};
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::Statement;
-use futures::{StreamExt, TryStreamExt, stream};
 use quire_functions::functions::{InTypes, exact_array, missing};
-use quire_kit::clock;
 use quire_kit::threads::{self, Apart};
 use quire_types::{Catalog, FIELD_SQL_TYPE, SqlType, row_types_named_in};
 use quire_walk::{PlanWalk, Walk};
@@ -31,8 +25,6 @@ use quire_walk::{PlanWalk, Walk};
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
-use crate::execution::guarded_operators::union_order;
-use crate::execution::task_context::task_context;
 use crate::planner::column_origins;
 use crate::planner::column_pruning::NamedColumns;
 use crate::planner::corrections::corrected;
@@ -40,19 +32,12 @@ use crate::planner::functional_dependencies::TrueRelations;
 use crate::planner::index_forms;
 use crate::planner::per_row_subqueries::{State, reads_only_catalogs};
 use crate::planner::wire_type::wire_type;
-use crate::planner::{display_scale, locking_clauses, row_versions, system_columns, wide_lists};
+use crate::planner::{display_scale, locking_clauses, query_run, row_versions, system_columns, wide_lists};
 use crate::postgres::builtin_types::row_type_name;
 use crate::syntax::column_names::{name_columns, shown};
 use crate::syntax::planner_form;
-use crate::table::scan_exec::begin_scans;
 use crate::transaction::row_handles::HANDLE_COLUMN;
 use crate::values::{self, Home, ValueError, in_zone};
-
-/// Of the memory that queries hold, while some of it is to become free; without a change over so many looks nothing more will.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
-const STEADY_LOOKS: usize = 50;
-/// Others may come and go all the time.
-const LOOKS_MAX: usize = 200;
 
 /// A planned query.
 pub(crate) struct Query {
@@ -356,82 +341,7 @@ pub(crate) fn run(
     query: &Query,
     physical: Arc<dyn ExecutionPlan>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
-    let merges = has_hash_join(physical.as_ref());
-    let running = task_context(&*context.state_ref().read());
-    let started = threads::start_apart(|| {
-        let stream = union_order::execute(physical.clone(), running)?;
-        begin_scans(&physical)?;
-        Ok(stream)
-    });
-    let stream = started.map_err(datafusion_error)?;
-    Ok(if merges { or_merged(context.clone(), query.plan.clone(), query.is_optimized, stream) } else { stream })
-}
-
-fn has_hash_join(plan: &dyn ExecutionPlan) -> bool {
-    plan.downcast_ref::<HashJoinExec>().is_some() || plan.children().into_iter().any(|child| has_hash_join(child.as_ref()))
-}
-
-/// Waits until what a dropped stream held is free, which the next attempt wants: its tasks end a moment after it. On a busy machine that
-/// is longer than anybody could tell it from what others hold, so while most of the pool is taken the wait goes on.
-async fn released(pool: &dyn MemoryPool) {
-    let has_room = |held: usize| !matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if held > limit / 2);
-    let (mut held, mut steady) = (pool.reserved(), 0);
-    for _ in 0..LOOKS_MAX {
-        if held == 0 || steady >= STEADY_LOOKS && has_room(held) {
-            break;
-        }
-        clock::sleep(LOOK_EVERY).await;
-        let now = pool.reserved();
-        steady = if now < held { 0 } else { steady + 1 };
-        held = now;
-    }
-}
-
-/// Has joins planned that sort both sides.
-pub(crate) fn prefer_sorting_joins(options: &mut ConfigOptions) {
-    options.optimizer.prefer_hash_join = false;
-    // In a single partition the planner knows no other joins.
-    options.execution.target_partitions = options.execution.target_partitions.max(2);
-}
-
-/// Whoever has run out: a join that just fits leaves nothing for the functions above it.
-fn is_out_of_memory(error: &DataFusionError) -> bool {
-    match error.find_root() {
-        DataFusionError::External(error) => error.downcast_ref::<SqlError>().is_some_and(|error| error.code == "53200"),
-        root => matches!(root, DataFusionError::ResourcesExhausted(_)),
-    }
-}
-
-/// What `stream` gives. A hash join keeps one side in memory: when that has no room for it, and nothing was given yet, the query begins
-/// again with joins that sort, which spill.
-fn or_merged(
-    context: SessionContext,
-    plan: LogicalPlan,
-    is_optimized: bool,
-    stream: SendableRecordBatchStream,
-) -> SendableRecordBatchStream {
-    let schema = stream.schema();
-    let first = async move {
-        let mut stream = stream;
-        match stream.next().await {
-            Some(Err(error)) if is_out_of_memory(&error) => {
-                drop(stream);
-                let mut state = context.state();
-                released(state.runtime_env().memory_pool.as_ref()).await;
-                tracing::info!(%error, "a hash join does not fit in memory: the query runs again with joins that sort");
-                metrics::counter!("quire_sql_merged_joins_total").increment(1);
-                prefer_sorting_joins(state.config_mut().options_mut());
-                let physical = match is_optimized {
-                    true => crate::planner::per_row_subqueries::of_optimized(&state, &plan).await?,
-                    false => crate::planner::per_row_subqueries::physical_plan(&state, &plan, &context.state_weak_ref()).await?.0,
-                };
-                union_order::execute(physical, task_context(&state)).map(StreamExt::boxed)
-            }
-            Some(first) => Ok(stream::iter([first]).chain(stream).boxed()),
-            None => Ok(stream::empty().boxed()),
-        }
-    };
-    Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(first).try_flatten()))
+    query_run::run(context, (&query.plan, query.is_optimized), physical).map_err(datafusion_error)
 }
 
 /// What the client is told about a result's columns. `names` are by select item; see [`name_columns`].

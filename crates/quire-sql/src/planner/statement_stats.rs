@@ -11,6 +11,8 @@ use crate::table::scan_exec::SCAN_NAME;
 #[derive(Default)]
 pub(crate) struct Running {
     pub(crate) retries: u64,
+    /// The statement was parsed, and has run to its end or to an error.
+    pub(crate) has_run: bool,
     pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
 }
 

@@ -24,6 +24,9 @@ use crate::syntax::{bound_parameters, void_arguments};
 impl Session {
     /// Analyses a statement that will have that name. One without a name is run at once: what it says of `now` is of then.
     pub(crate) async fn analyse(&mut self, name: &str, parsed: Parsed, parameters: &[Option<WireType>]) -> Result<Prepared, SqlError> {
+        if let Some(name) = parsed.command.sql().and_then(|statement| self.dormant_in(statement)) {
+            self.revive(&name).await?;
+        }
         if let Command::Pg(statement) = &parsed.command
             && let PgStatement::Routine(RoutineStatement::Call { call }) = statement.as_ref()
         {

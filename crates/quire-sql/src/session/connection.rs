@@ -7,6 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_kit::{clock, threads};
+use quire_types::DatabaseDef;
 use tokio::sync::oneshot;
 
 use crate::SqlError;
@@ -16,16 +17,17 @@ use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, ParamValue, WireType};
 use crate::base::settings::{Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
-use crate::base::work::Work;
 use crate::dml::call_statement;
 use crate::dml::response::Response;
 use crate::names::user_types;
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
+use crate::session::moving::{Mobility, lost_transaction};
 use crate::session::prepared::{Job, Prepared, Statements};
 use crate::session::procedural::function_cache::Procedural;
 use crate::session::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
+use crate::syntax::outline::StatementKind;
 use crate::syntax::own_database::OwnDatabase;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::pg_statement::{Command, PgStatement};
@@ -59,7 +61,11 @@ pub struct Session {
     pub(crate) locker: Arc<Locker>,
     /// The text of the statement under way, for the positions in errors.
     pub(crate) source: SourceText,
-    shapes: LastShapes,
+    pub(super) shapes: LastShapes,
+    /// The statement under way is no reason to keep compute nodes running.
+    pub(super) is_chatter: bool,
+    /// Of a session that a proxy relays.
+    pub(super) mobility: Option<Box<Mobility>>,
     /// How long the last text took to parse, until its first statement begins.
     parsed_in: Duration,
     pub(super) cancel: CancelHandle,
@@ -75,19 +81,25 @@ pub struct Session {
 /// What other crates call gives boxed futures: whoever waits for one that is not compiles it, and with it all that it calls, once more.
 impl Session {
     pub(crate) fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
-        // What ALTER DATABASE … SET says, ALTER ROLE … SET may say otherwise, and the client after both.
         let database = engine.database(&options.database)?;
-        let of_role = options.login.iter().filter_map(|login| login.role.as_ref()).flat_map(|role| &role.settings);
-        let parameters: Vec<(String, String)> =
-            locale::other_settings(&database).chain(of_role).chain(&options.parameters).cloned().collect();
-        let settings = Settings::new(&options.user, &parameters)?.of_session(&options, &database);
+        let settings = Session::first_settings(&options, Some(&database))?.of_session(&options, &database);
         let settings: SharedSettings = Arc::new(Mutex::new(settings));
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
         let listed = engine.open_sessions.clone().enter(listed);
+        let mobility = options.proxy.is_some().then(Box::default);
         let mut session = Session::with(StatementContext::new(engine, options, settings)?, cancel, listed);
+        session.mobility = mobility;
         session.advisory_locks.belong_to(&session.locker);
         Ok(session)
+    }
+
+    /// What ALTER DATABASE … SET says, ALTER ROLE … SET may say otherwise, and the client after both.
+    pub(super) fn first_settings(options: &SessionOptions, database: Option<&DatabaseDef>) -> Result<Settings, SqlError> {
+        let of_role = options.login.iter().filter_map(|login| login.role.as_ref()).flat_map(|role| &role.settings);
+        let parameters: Vec<(String, String)> =
+            database.into_iter().flat_map(locale::other_settings).chain(of_role).chain(&options.parameters).cloned().collect();
+        Settings::new(&options.user, &parameters)
     }
 
     /// A part of another session, in which functions run that its statements call.
@@ -112,6 +124,8 @@ impl Session {
             statements: Statements::new(),
             source: SourceText::default(),
             shapes: LastShapes::default(),
+            is_chatter: false,
+            mobility: None,
             parsed_in: Duration::ZERO,
             cancel,
             listed,
@@ -161,24 +175,6 @@ impl Session {
         notices
     }
 
-    /// What the last statement cost, which took so long. Ask once its rows have been sent: a plan counts while it runs. `rows` are `None` if
-    /// it failed.
-    pub fn take_work(&mut self, seconds: f64, rows: Option<u64>) -> Work {
-        let work = std::mem::take(&mut self.statement.work).figures();
-        if let (Some(rows), Some(shape)) = (rows, self.shapes.latest())
-            && let Ok(identity) = self.statement.cell.identity()
-        {
-            self.statement.engine.open_sessions.statements.add(
-                (self.statement.cell.database(), identity.current),
-                shape,
-                seconds * 1e3,
-                rows,
-                &work,
-            );
-        }
-        work
-    }
-
     /// Splits a query string into statements. 42601 with a position when it does not parse (and then the session is failed if in a block).
     pub fn parse(&mut self, sql: Arc<str>) -> BoxFuture<'_, Result<Vec<Parsed>, SqlError>> {
         let cut = long_names::cut(&sql);
@@ -223,7 +219,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<Arc<Prepared>, SqlError>> {
         async move {
             if matches!(self.block, Block::Failed) && !leaves_failed_block(&statement.command) {
-                return Err(SqlError::aborted_block());
+                return Err(if self.take_loss() { lost_transaction() } else { SqlError::aborted_block() });
             }
             self.source = statement.source.clone();
             self.listed.runs(&self.source, open_sessions::now(), !matches!(self.block, Block::None));
@@ -258,6 +254,7 @@ impl Session {
             if prepared.ready.is_some() {
                 return self.run_job(Job::Ready { prepared: prepared.clone(), parameters }, source).await;
             }
+            self.is_chatter = prepared.statement.kind() == StatementKind::Chatter;
             if let Some(control) = self.plain_control(&prepared.statement) {
                 return self.run_work(source, |session| session.control(control)).await;
             }
@@ -280,6 +277,7 @@ impl Session {
 
     /// `prepare` and `execute` in one, for the simple protocol.
     pub fn run(&mut self, statement: Parsed) -> BoxFuture<'_, Result<Response, SqlError>> {
+        self.is_chatter = statement.kind() == StatementKind::Chatter;
         if let Some(control) = self.plain_control(&statement) {
             return async move { self.run_work(statement.source, |session| session.control(control)).await }.boxed();
         }
@@ -310,12 +308,16 @@ impl Session {
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));
         let lifetime = self.lifetime();
-        let ended = lifetime.run(work(self)).await;
+        let mut ended = lifetime.run(work(self)).await;
+        if self.take_loss() && ended.is_err() {
+            ended = Err(lost_transaction());
+        }
         // A session that waits for its client does not keep a text.
         let source = std::mem::take(&mut self.source);
-        match ended {
-            Ok(_) => self.shapes.note(&source),
-            Err(_) => self.fail(),
+        self.shapes.note(&source);
+        self.statement.work.has_run = true;
+        if ended.is_err() {
+            self.fail();
         }
         self.settle_advisory_locks().await;
         if self.locker.is_releasing() {

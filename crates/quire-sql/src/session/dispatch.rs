@@ -41,6 +41,9 @@ impl Session {
             return Err(SqlError::aborted_block());
         }
         self.check_alone(&statement)?;
+        if let Some(name) = self.dormant_in(&statement) {
+            self.revive(&name).await?;
+        }
         if !is_transaction_control(&statement) {
             self.begin_shared().await?;
         }

@@ -19,7 +19,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use quire_cache::{CacheOptions, PageCache};
-use quire_client::StorageClient;
+use quire_client::{Peers, StorageClient, View};
 use quire_functions::functions::{Functions, Subscripts, register_moments};
 use quire_kit::{task, threads};
 use quire_optimizer::OptimizerOptions;
@@ -29,6 +29,7 @@ use crate::SqlError;
 use crate::base::builtin::DATABASE;
 use crate::base::errors::{client_error, datafusion_error};
 use crate::base::options::{EngineOptions, Login, SessionOptions};
+use crate::base::settings::GROUP;
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
 use crate::execution::guarded_operators::Attend;
 use crate::execution::held_rows::HeldRows;
@@ -38,6 +39,7 @@ use crate::planner::composites::Attributes;
 use crate::planner::engine::Engine;
 use crate::planner::pg_operators::PgOperators;
 use crate::planner::plan_cache::Plans;
+use crate::planner::query_run::Applicant;
 use crate::session::connection::Session;
 use crate::session::memory_pool::Budget;
 use crate::table::document_parts::DocumentParts;
@@ -46,8 +48,10 @@ use crate::table::join_keys::JoinKeys;
 use crate::table::page_reader::PageColumns;
 use crate::table::provider::Manifests;
 use crate::table::scan_exec::{same_scan, scan_in_order};
+use crate::transaction::admission::Admission;
 use crate::transaction::databases::DatabaseViews;
 use crate::transaction::old_snapshots::keep_readable;
+use crate::transaction::open_sessions::OpenSessions;
 use crate::transaction::references::References;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::sequences::Sequences;
@@ -84,7 +88,8 @@ impl Engine {
             let sequences = Arc::new(Sequences::new(client.clone()));
             let target_partitions = options.target_partitions.max(1);
             let plans = Arc::new(Plans::new());
-            let open_sessions = Arc::default();
+            let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
+            let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
             task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
             Ok(Arc::new(Engine {
                 client,
@@ -94,6 +99,9 @@ impl Engine {
                 plans,
                 references: References::default(),
                 open_sessions,
+                peers,
+                admission: Arc::new(Admission::new(options.large_queries_max, runtime.memory_pool.clone())),
+                memory_limit_bytes: options.memory_limit_bytes,
                 databases: DatabaseViews::default(),
                 listeners: Arc::default(),
                 target_partitions,
@@ -111,14 +119,26 @@ impl Engine {
 
     /// The role of that name, for who wants to log in: as it is now, or, while storage does not answer, as it was last known.
     pub fn login<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Login, SqlError>> {
-        async move {
-            let view = match self.client.snapshot().await {
-                Ok(view) => view,
-                Err(error) => self.client.known_view().ok_or_else(|| client_error(error))?,
-            };
-            Ok(Login::new(name, &view.catalog.access))
+        async move { Ok(Login::new(name, &self.newest_view().await?.catalog.access)) }.boxed()
+    }
+
+    pub(super) async fn newest_view(&self) -> Result<Arc<View>, SqlError> {
+        self.client.snapshot().await.or_else(|error| self.client.known_view().ok_or_else(|| client_error(error)))
+    }
+
+    /// The group of compute nodes that a client chooses, by itself or by the settings of its role or database.
+    pub fn chosen_group(&self, options: &SessionOptions) -> Result<Option<String>, SqlError> {
+        let database = self.database(&options.database).ok();
+        let settings = Session::first_settings(options, database.as_deref())?;
+        Ok(Some(settings.get(GROUP)?).filter(|group| !group.is_empty()))
+    }
+
+    /// Completes at the next cancel of a session of this node.
+    pub fn cancellation(&self, pid: i32) -> BoxFuture<'static, ()> {
+        match self.open_sessions.find(pid) {
+            Some(session) => async move { session.cancels.notified().await }.boxed(),
+            None => std::future::pending().boxed(),
         }
-        .boxed()
     }
 
     /// Opens a session. 3D000 for an unknown database, 28000 for a role that is not there or may not log in.
@@ -148,9 +168,14 @@ impl Engine {
         Session::open(self.clone(), options)
     }
 
-    /// True when storage answers a snapshot request now: readiness.
+    /// Readiness: storage answers a snapshot request now, and the other nodes can know this one.
     pub fn ready(&self) -> BoxFuture<'_, Result<(), SqlError>> {
-        async move { self.client.snapshot().await.map(|_| ()).map_err(client_error) }.boxed()
+        async move {
+            self.client.snapshot().await.map_err(client_error)?;
+            self.peers.has_reported().await;
+            Ok(())
+        }
+        .boxed()
     }
 
     /// Writes what is on its way to the disk cache. For after the last session has ended.
@@ -168,6 +193,8 @@ impl Engine {
             .with_session_id(format!("{:016x}", quire_kit::random::u64()))
             .with_runtime_env(self.runtime.clone())
             .with_catalog_list(Arc::new(Databases(database.clone())));
+        let applicant = Applicant { admission: self.admission.clone(), cell: Arc::downgrade(cell) };
+        state.config().get_or_insert_default().set_extension(Arc::new(applicant));
         state.expr_planners().get_or_insert_default().insert(0, Arc::new(Attributes(cell.types.clone())));
         let context = SessionContext::new_with_state(state.build());
         self.functions.register(&context);

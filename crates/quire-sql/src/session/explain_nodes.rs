@@ -13,11 +13,11 @@ use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJo
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use quire_functions::quoted;
 use quire_optimizer::aggregate_of;
 
+use crate::planner::query_size::expected_rows;
 use crate::session::explain_expressions::{all_of, sort_key, written};
 use crate::syntax::column_names::unmarked;
 use crate::table::scan_exec::ScanExec;
@@ -126,11 +126,6 @@ impl PlanNode {
 /// The nodes of a plan.
 pub(super) fn nodes(plan: &Arc<dyn ExecutionPlan>) -> PlanNode {
     node(plan, false)
-}
-
-pub(super) fn expected_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
-    let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
-    statistics.ok().and_then(|statistics| statistics.num_rows.get_value().copied())
 }
 
 /// Many operators take a limit on themselves. It is one node, above the first of them: `is_limited` says that it is there.

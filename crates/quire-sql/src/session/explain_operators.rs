@@ -6,9 +6,9 @@ use std::time::Duration;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 
+use crate::planner::query_size::expected_rows;
 use crate::session::explain_format::{Asked, Figure, Part};
 use crate::session::explain_markup::{Format, Node, Value, count};
-use crate::session::explain_nodes::expected_rows;
 use crate::syntax::column_names::unmarked;
 
 /// The rows of the answer: a line each, or all in one.

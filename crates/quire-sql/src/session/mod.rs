@@ -1,5 +1,6 @@
 //! A connection: its transaction blocks, settings, prepared statements and cursors; and the node's engine.
 
+mod accounting;
 pub(crate) mod analysis;
 pub(crate) mod as_of;
 mod assigned_parameters;
@@ -20,6 +21,8 @@ mod explain_operators;
 pub(crate) mod functions;
 mod joint_statements;
 pub(crate) mod memory_pool;
+pub(crate) mod moving;
+mod node;
 pub(crate) mod notifications;
 pub(crate) mod parameter_types;
 pub(crate) mod prepared;

@@ -39,17 +39,18 @@ impl Session {
 
     /// Whether a statement of that name may be made: 42P05 when it exists (the unnamed one is replaced), 53400 when there are too many.
     pub fn check_statement_name(&self, name: &str) -> Result<(), SqlError> {
-        if !name.is_empty() && self.statements.contains_key(name) {
+        if !name.is_empty() && (self.statements.contains_key(name) || self.is_dormant(name)) {
             return Err(SqlError::new("42P05", format!("prepared statement \"{name}\" already exists")));
         }
-        if self.statements.len() >= STATEMENTS_MAX {
+        if self.statements.len() + self.dormant_names().len() >= STATEMENTS_MAX {
             return Err(SqlError::new("53400", format!("a session has at most {STATEMENTS_MAX} prepared statements")));
         }
         Ok(())
     }
 
-    /// Keeps a prepared statement under a name that was checked.
-    pub fn keep_statement(&mut self, name: String, prepared: Option<Arc<Prepared>>) {
+    /// Keeps a prepared statement under a name that was checked. A session that may move needs `sent`: the Parse message's text and oids.
+    pub fn keep_statement(&mut self, name: String, prepared: Option<Arc<Prepared>>, sent: Option<(String, Vec<u32>)>) {
+        self.note_prepared(&name, prepared.as_deref(), sent);
         self.keep(name, prepared, false);
     }
 
@@ -64,12 +65,16 @@ impl Session {
 
     /// Forgets all.
     pub(crate) fn close_statements(&mut self) {
+        for name in self.statements.keys().chain(self.dormant_names()).cloned().collect::<Vec<_>>() {
+            self.note_closed(&name);
+        }
         self.statements.clear();
         self.statement.cell.listed.statements.lock().clear();
     }
 
     /// Forgets one; there need not be one.
     pub fn close_statement(&mut self, name: &str) {
+        self.note_closed(name);
         self.statements.remove(name);
         if !name.is_empty() {
             self.statement.cell.listed.statements.lock().remove(name);
@@ -91,6 +96,7 @@ impl Session {
         let given = types.iter().map(wire_type).collect::<Result<Vec<_>, _>>()?;
         let statement = Parsed { command: Command::Sql(Box::new(statement)), source: self.source.clone() };
         let prepared = Box::pin(self.analyse_in_scope(&name, statement, &given)).await?;
+        self.note_prepared(&name, Some(&prepared), None);
         self.keep(name, Some(Arc::new(prepared)), true);
         Ok(Response::Complete("PREPARE".into()))
     }
@@ -154,13 +160,15 @@ impl Session {
             return Ok(Response::Complete("DEALLOCATE ALL".into()));
         }
         let name = fold(name);
-        self.statement_named(&name)?;
+        if !self.is_dormant(&name) {
+            self.statement_named(&name)?;
+        }
         self.close_statement(&name);
         Ok(Response::Complete("DEALLOCATE".into()))
     }
 }
 
-fn wire_type(data_type: &DataType) -> Result<Option<WireType>, SqlError> {
+pub(super) fn wire_type(data_type: &DataType) -> Result<Option<WireType>, SqlError> {
     match data_type {
         DataType::Array(ast::ArrayElemTypeDef::SquareBracket(item, _)) if is_oid(item) => Ok(Some(WireType::Oids)),
         DataType::Unspecified => Ok(None),

@@ -18,7 +18,7 @@ use crate::base::parameters::{self, parameter};
 use crate::base::settings::IDENTITY;
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
-use crate::planner::query;
+use crate::planner::query_run;
 use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
 use crate::session::show;
@@ -73,7 +73,7 @@ impl Session {
         options.execution.batch_size = now.planning.batch_rows.unwrap_or(options.execution.batch_size);
         options.optimizer.prefer_hash_join = true;
         if !now.planning.hash_joins {
-            query::prefer_sorting_joins(options);
+            query_run::prefer_sorting_joins(options);
         }
         drop(state);
         self.statement.applied = Some(now);

@@ -12,6 +12,7 @@ use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
+use crate::session::moving::lost_transaction;
 use crate::session::transaction_block::{Block, Shared};
 use crate::syntax::parse::Parsed;
 use crate::syntax::respelled::is_deferrable;
@@ -156,6 +157,9 @@ impl Session {
             Block::None => None,
         };
         let tag = if self.finish(commit).await? { "COMMIT" } else { "ROLLBACK" };
+        if self.take_loss() && commit {
+            return Err(lost_transaction());
+        }
         if chain {
             let mut transaction = self.next_transaction().await?;
             if let Some(modes) = &modes {

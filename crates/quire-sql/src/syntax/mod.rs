@@ -52,6 +52,7 @@ pub(crate) mod normalize;
 pub(crate) mod operator_forms;
 pub(crate) mod outer_columns;
 pub(crate) mod outer_values;
+pub(crate) mod outline;
 pub(crate) mod overriding;
 pub(crate) mod own_database;
 mod parenthesized_queries;

@@ -236,6 +236,17 @@ impl ScanExec {
         (rows as f64 * (1.0 - self.expected.selectivity)) as usize
     }
 
+    /// How many rows it is thought to give.
+    pub(crate) fn rows_expected(&self) -> usize {
+        let rows = self.statistics.num_rows.get_value().copied().unwrap_or(0);
+        self.spec.first.as_ref().map_or(rows, |first| rows.min(first.rows))
+    }
+
+    /// Whether a join tells it which keys to give.
+    pub(crate) fn has_join_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
     pub(crate) fn counters(&self) -> &ScanCounters {
         &self.counters
     }

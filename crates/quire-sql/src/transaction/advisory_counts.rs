@@ -47,6 +47,10 @@ impl Counts {
         self.session.is_empty() && self.transaction.is_empty()
     }
 
+    pub(super) fn has_session_locks(&self) -> bool {
+        !self.session.is_empty()
+    }
+
     /// Takes a lock once more if the session holds it at this level already.
     pub(super) fn take_again(&mut self, lock: AdvisoryLock, level: Level, depth: usize) -> bool {
         let is_held = match level {

@@ -99,6 +99,11 @@ impl AdvisoryLocks {
         !state.counts.is_empty() || state.is_lost
     }
 
+    /// Whether it holds a lock that does not end with its transaction.
+    pub(crate) fn outlast_transaction(&self) -> bool {
+        self.shared.state.lock().counts.has_session_locks()
+    }
+
     /// The error that ends a session which has lost its locks: it must not go on without them.
     pub(crate) fn lost(&self) -> Option<SqlError> {
         self.shared.state.lock().is_lost.then(lost_locks)

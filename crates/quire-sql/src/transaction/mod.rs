@@ -1,7 +1,9 @@
 //! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
 
+pub(crate) mod admission;
 pub(crate) mod advisory_counts;
 pub(crate) mod advisory_locks;
+pub(crate) mod cluster;
 mod commit;
 pub(crate) mod cursor_places;
 pub(crate) mod cursor_rows;
@@ -22,6 +24,7 @@ pub(crate) mod open_sessions;
 mod outdated_reads;
 pub(crate) mod pending_write;
 pub(crate) mod pinned_ids;
+pub(crate) mod profiles;
 pub(crate) mod progress;
 pub(crate) mod references;
 pub(crate) mod restricted_settings;

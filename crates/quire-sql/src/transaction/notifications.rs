@@ -154,6 +154,10 @@ impl Inbox {
         }
     }
 
+    pub(crate) fn listens(&self) -> bool {
+        !self.state.lock().channels.is_empty()
+    }
+
     /// Channels, by their names.
     pub(crate) fn channels(&self) -> Vec<String> {
         self.state.lock().channels.keys().cloned().collect()

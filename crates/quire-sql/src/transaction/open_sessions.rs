@@ -6,18 +6,23 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
+use quire_client::{Peers, is_same_secret};
 use quire_kit::{Shutdown, clock};
 use quire_types::Lsn;
+use tokio::sync::Notify;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, unknown_outcome};
 use crate::base::options::{Encryption, SessionOptions};
 use crate::base::settings::SharedSettings;
 use crate::syntax::source_text::SourceText;
+use crate::transaction::profiles::Profiles;
 use crate::transaction::progress::Progress;
 use crate::transaction::statement_totals::StatementTotals;
 
@@ -36,15 +41,47 @@ pub(crate) struct OpenSessions {
     by_pid: Mutex<BTreeMap<i32, Arc<OpenSession>>>,
     /// What their statements have cost, and those of sessions that have ended.
     pub(crate) statements: StatementTotals,
+    pub(crate) profiles: Profiles,
+    pub(crate) counters: Counters,
+    /// The node's name.
+    pub(crate) node: String,
+    /// The other nodes; the template that sessions are cloned from has none.
+    pub(crate) peers: Option<Arc<Peers>>,
+}
+
+/// What the node's statements have come to since its start.
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub(crate) statements: AtomicU64,
+    pub(crate) errors: AtomicU64,
+    pub(crate) microseconds: AtomicU64,
+    /// When the last statement ended that was no health check.
+    pub(crate) last_work: AtomicI64,
+}
+
+/// What the queries of a session's statement have cost beside their plans' own figures.
+#[derive(Default)]
+pub(crate) struct Costs {
+    pub(crate) queued: Duration,
+    /// The most memory that one large query held.
+    pub(crate) peak_bytes: usize,
+    /// The plan of a query that had to run again.
+    pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
 }
 
 impl Default for OpenSessions {
     fn default() -> OpenSessions {
-        OpenSessions { since: now(), by_pid: Mutex::default(), statements: StatementTotals::default() }
+        OpenSessions::among(None)
     }
 }
 
 impl OpenSessions {
+    pub(crate) fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
+        let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
+        let (by_pid, statements, profiles, counters) = Default::default();
+        OpenSessions { since: now(), by_pid, statements, profiles, counters, node, peers }
+    }
+
     /// Adds one, for as long as what this gives is there.
     pub(crate) fn enter(self: &Arc<Self>, session: OpenSession) -> Entered {
         let session = Arc::new(session);
@@ -78,6 +115,15 @@ pub(crate) struct OpenSession {
     pub(crate) encryption: Option<Encryption>,
     /// In microseconds since 1970, as all times here.
     pub(crate) began: i64,
+    pub(crate) group: String,
+    pub(crate) proxy: Option<String>,
+    pub(crate) is_monitor: bool,
+    pub(crate) costs: Mutex<Costs>,
+    /// Tells of each cancel, also while no statement runs.
+    pub(crate) cancels: Notify,
+    secret: Vec<u8>,
+    /// What keeps it on this node, beside a transaction.
+    pin: Mutex<Option<&'static str>>,
     settings: SharedSettings,
     cancel: CancelHandle,
     is_to_end: Shutdown,
@@ -98,6 +144,8 @@ pub(crate) enum Wait {
     /// A majority of the storage nodes.
     Commit,
     Sleep,
+    /// A place among the large queries.
+    Admission,
 }
 
 impl Wait {
@@ -110,6 +158,7 @@ impl Wait {
             Wait::Table => ("Lock", "relation"),
             Wait::Commit => ("IPC", "SyncRep"),
             Wait::Sleep => ("Timeout", "PgSleep"),
+            Wait::Admission => ("IPC", "Admission"),
         }
     }
 }
@@ -193,7 +242,14 @@ impl OpenSession {
             client: options.peer.parse().ok(),
             local: options.local,
             encryption: options.encryption.clone(),
-            began,
+            began: options.began.unwrap_or(began),
+            group: options.group.clone(),
+            proxy: options.proxy.clone(),
+            is_monitor: options.is_monitor,
+            costs: Mutex::default(),
+            cancels: Notify::new(),
+            secret: options.cancel_secret.clone(),
+            pin: Mutex::default(),
             settings,
             cancel,
             is_to_end: Shutdown::new(),
@@ -269,6 +325,24 @@ impl OpenSession {
     /// The running statement, if any, ends with 57014.
     pub(crate) fn cancel(&self) {
         self.cancel.cancel();
+        self.cancels.notify_waiters();
+    }
+
+    pub(crate) fn has_secret(&self, secret: &[u8]) -> bool {
+        is_same_secret(&self.secret, secret)
+    }
+
+    pub(crate) fn pin(&self, pin: Option<&'static str>) {
+        *self.pin.lock() = pin;
+    }
+
+    /// Why it cannot move to another node now.
+    pub(crate) fn pinned_by(&self) -> Option<&'static str> {
+        if self.proxy.is_none() {
+            return Some("direct connection");
+        }
+        let pin = *self.pin.lock();
+        pin.or_else(|| (self.doing.lock().state != State::Idle).then_some("transaction"))
     }
 
     /// It ends, whatever it does.

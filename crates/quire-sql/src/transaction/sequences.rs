@@ -144,7 +144,23 @@ pub(crate) struct OwnSequences {
     uncommitted: HashMap<TableId, SequencePosition>,
 }
 
+/// What `currval` and `lastval` give in a session that moves to another node.
+#[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct SequencesState {
+    values: Vec<(Identity, i64)>,
+    last: Option<Identity>,
+}
+
 impl OwnSequences {
+    pub(crate) fn state(&self) -> SequencesState {
+        SequencesState { values: self.values.iter().map(|(sequence, value)| (*sequence, *value)).collect(), last: self.last }
+    }
+
+    pub(crate) fn adopt(&mut self, state: &SequencesState) {
+        (self.values, self.last) = (state.values.iter().copied().collect(), state.last);
+    }
+
     /// Where the transaction has brought a sequence that it made or altered.
     pub(crate) fn uncommitted(&self, id: TableId) -> Option<SequencePosition> {
         self.uncommitted.get(&id).copied()

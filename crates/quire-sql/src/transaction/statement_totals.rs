@@ -1,9 +1,11 @@
-//! What the statements of a compute node have cost since it started, by their shape, database and role: `pg_stat_statements`.
+//! What the statements of a compute node have cost, by their shape, database and role: `pg_stat_statements`. A node that stops leaves its
+//! totals to another.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use quire_types::{DatabaseId, RoleId};
+use serde::{Deserialize, Serialize};
 
 use crate::base::work::Work;
 use crate::transaction::statement_shape::Shape;
@@ -23,12 +25,20 @@ pub(crate) struct StatementTotals {
 }
 
 /// All statements of one shape that ran in one database as one role.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Total {
     pub(crate) database: DatabaseId,
     pub(crate) role: RoleId,
-    pub(crate) shape: Shape,
+    pub(crate) shape_id: i64,
+    pub(crate) text: String,
+    /// Those that have succeeded. Rows, times and pages are theirs.
     pub(crate) calls: u64,
+    pub(crate) errors: u64,
+    /// Of the errors, those with 40001.
+    pub(crate) serialization_failures: u64,
+    /// Milliseconds in the queue of large queries.
+    pub(crate) queued: f64,
     pub(crate) rows: u64,
     /// Milliseconds.
     pub(crate) sum: f64,
@@ -47,11 +57,36 @@ impl Total {
         (self.squares / self.calls.max(1) as f64).sqrt()
     }
 
-    fn add(&mut self, milliseconds: f64, rows: u64, work: &Work) {
+    pub(crate) fn add_failure(&mut self, code: &str) {
+        self.errors += 1;
+        self.serialization_failures += u64::from(code == "40001");
+    }
+
+    /// Adds the statements of the same shape, database and role on another node.
+    fn merge(&mut self, other: &Total) {
+        if other.calls > 0 {
+            let (own, others, difference) = (self.calls as f64, other.calls as f64, other.mean - self.mean);
+            self.min = if self.calls == 0 { other.min } else { self.min.min(other.min) };
+            self.squares += other.squares + difference * difference * own * others / (own + others);
+            self.mean += difference * others / (own + others);
+        }
+        self.max = self.max.max(other.max);
+        self.calls += other.calls;
+        self.errors += other.errors;
+        self.serialization_failures += other.serialization_failures;
+        self.queued += other.queued;
+        self.rows += other.rows;
+        self.sum += other.sum;
+        self.pages_memory += other.pages_memory;
+        self.pages_read += other.pages_read;
+    }
+
+    /// Adds a statement that has succeeded.
+    pub(crate) fn add(&mut self, milliseconds: f64, rows: u64, work: &Work) {
         self.calls += 1;
         self.rows += rows;
         self.sum += milliseconds;
-        self.min = self.min.min(milliseconds);
+        self.min = if self.calls == 1 { milliseconds } else { self.min.min(milliseconds) };
         self.max = self.max.max(milliseconds);
         let before = milliseconds - self.mean;
         self.mean += before / self.calls as f64;
@@ -61,12 +96,30 @@ impl Total {
     }
 }
 
+/// The totals of several nodes, one for each shape, database and role.
+pub(crate) fn merged(totals: Vec<Total>) -> Vec<Total> {
+    let mut by_shape: HashMap<(Who, i64), Total> = HashMap::new();
+    for total in totals {
+        by_shape.entry(((total.database, total.role), total.shape_id)).and_modify(|known| known.merge(&total)).or_insert(total);
+    }
+    by_shape.into_values().collect()
+}
+
 impl StatementTotals {
-    /// Adds one that has succeeded.
-    pub(crate) fn add(&self, who: Who, shape: &Shape, milliseconds: f64, rows: u64, work: &Work) {
+    /// Takes over the totals of a node that has stopped.
+    pub(crate) fn merge(&self, totals: Vec<Total>) {
+        for other in totals {
+            self.add((other.database, other.role), &Shape { id: other.shape_id, text: other.text.as_str().into() }, |total| {
+                total.merge(&other)
+            });
+        }
+    }
+
+    /// Adds to the total of a shape.
+    pub(crate) fn add(&self, who: Who, shape: &Shape, add: impl FnOnce(&mut Total)) {
         let mut totals = self.by_shape.lock();
         if let Some(total) = totals.get_mut(&(who, shape.id)) {
-            return total.add(milliseconds, rows, work);
+            return add(total);
         }
         if totals.len() >= TOTALS_MAX {
             let mut calls: Vec<u64> = totals.values().map(|total| total.calls).collect();
@@ -80,21 +133,8 @@ impl StatementTotals {
             });
         }
         let (database, role) = who;
-        let mut total = Total {
-            database,
-            role,
-            shape: shape.clone(),
-            calls: 0,
-            rows: 0,
-            sum: 0.0,
-            min: f64::INFINITY,
-            max: 0.0,
-            mean: 0.0,
-            squares: 0.0,
-            pages_memory: 0,
-            pages_read: 0,
-        };
-        total.add(milliseconds, rows, work);
+        let mut total = Total { database, role, shape_id: shape.id, text: shape.text.to_string(), ..Total::default() };
+        add(&mut total);
         totals.insert((who, shape.id), total);
     }
 
@@ -108,7 +148,7 @@ impl StatementTotals {
         let is_meant = |total: &Total| {
             database.is_none_or(|database| database == total.database)
                 && role.is_none_or(|role| role == total.role)
-                && shape.is_none_or(|shape| shape == total.shape.id)
+                && shape.is_none_or(|shape| shape == total.shape_id)
         };
         self.by_shape.lock().retain(|_, total| !is_meant(total));
     }
@@ -126,13 +166,13 @@ mod tests {
     fn the_rarest_make_room() {
         let totals = StatementTotals::default();
         let shape = |number: usize| Shape::of(&format!("SELECT a{number}"));
-        let add = |number: usize| totals.add((FIRST_DATABASE.0, RoleId(10)), &shape(number), 2.0, 1, &Work::default());
+        let add = |number: usize| totals.add((FIRST_DATABASE.0, RoleId(10)), &shape(number), |total| total.add(2.0, 1, &Work::default()));
         (0..TOTALS_MAX).for_each(add);
         (0..10).for_each(add);
         add(TOTALS_MAX);
         let all = totals.all();
         assert_eq!(all.len(), TOTALS_MAX - TOTALS_DROPPED + 1);
-        assert!((0..10).all(|number| all.iter().any(|total| total.shape == shape(number) && total.calls == 2)));
+        assert!((0..10).all(|number| all.iter().any(|total| total.shape_id == shape(number).id && total.calls == 2)));
         totals.reset(None, Some(RoleId(11)), None);
         assert_eq!(totals.all().len(), all.len());
         totals.reset(None, None, None);
@@ -140,10 +180,12 @@ mod tests {
     }
 
     #[test]
-    fn times_are_told_with_their_spread() {
-        let totals = StatementTotals::default();
-        let shape = Shape::of("SELECT 1");
-        [2.0, 4.0, 9.0].into_iter().for_each(|time| totals.add((FIRST_DATABASE.0, RoleId(10)), &shape, time, 3, &Work::default()));
+    fn times_are_told_with_their_spread_also_over_two_nodes() {
+        let (totals, other) = (StatementTotals::default(), StatementTotals::default());
+        for (node, time) in [(&other, 2.0), (&totals, 4.0), (&other, 9.0)] {
+            node.add((FIRST_DATABASE.0, RoleId(10)), &Shape::of("SELECT 1"), |total| total.add(time, 3, &Work::default()));
+        }
+        totals.merge(other.all());
         let total = totals.all().remove(0);
         assert_eq!((total.calls, total.rows, total.min, total.max, total.mean), (3, 9, 2.0, 9.0, 5.0));
         assert!((total.deviation() - (26.0f64 / 3.0).sqrt()).abs() < 1e-9);

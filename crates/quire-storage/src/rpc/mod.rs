@@ -8,6 +8,7 @@ use crate::replica::ProposeError;
 pub(crate) mod admin;
 mod decisions;
 mod descriptions;
+pub(crate) mod directory;
 pub(crate) mod holds;
 mod listen;
 pub(crate) mod locks;

@@ -1,19 +1,21 @@
 //! Postgres' numbers for types.
 
-use quire_sql::{WireType, values};
 use quire_types::{SqlType, TypeId};
 
+use crate::base::result::WireType;
+use crate::values;
+
 /// The type of oids.
-pub(crate) const OID: u32 = 26;
+pub const OID: u32 = 26;
 
 /// The type of names.
-pub(crate) const NAME: u32 = 19;
+pub const NAME: u32 = 19;
 
 /// Oids of what users define begin here.
 const FIRST_USER_OID: u32 = 16_384;
 
 /// (oid, typlen, typmod)
-pub(crate) fn description(ty: WireType) -> (u32, i16, i32) {
+pub fn description(ty: WireType) -> (u32, i16, i32) {
     match ty {
         WireType::Scalar(ty) => (values::oid_of(ty), values::typlen(ty), values::typmod(ty)),
         WireType::Array(ty) => (values::oid_of(ty.array()), -1, values::typmod(ty)),
@@ -29,7 +31,7 @@ pub(crate) fn description(ty: WireType) -> (u32, i16, i32) {
 }
 
 /// The type that a client names by oid for a parameter; `None` for 0 (infer it) and for types that are not known here.
-pub(crate) fn parameter_type(oid: u32) -> Option<WireType> {
+pub fn parameter_type(oid: u32) -> Option<WireType> {
     match oid {
         0 | 705 => None,
         OID => Some(WireType::Oid),

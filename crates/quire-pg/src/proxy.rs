@@ -1,0 +1,61 @@
+//! `quire proxy`: one address for clients, whose sessions move between compute nodes.
+//!
+//! The proxy lets clients in as a compute node does. `relay` then passes their messages on, and keeps each session's state as its node
+//! reports it. `balancer` chooses nodes, `upstream` opens sessions on them, and `requests` knows what a client has asked for and not got.
+//! While a group has no node, its sessions are *parked* in an engine within the proxy, which answers health checks. `scaler` stops idle
+//! groups and starts them again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quire_client::Peers;
+
+pub(crate) mod balancer;
+pub(crate) mod pipe;
+pub(crate) mod relay;
+mod requests;
+mod scaler;
+pub(crate) mod upstream;
+
+use balancer::Balancer;
+use scaler::Scaler;
+pub use scaler::{Scale, Scaling};
+
+/// How a proxy behaves.
+#[derive(Clone)]
+pub struct ProxyOptions {
+    /// A statement waits so long for a compute node.
+    pub wake_timeout: Duration,
+    /// How groups are stopped and started.
+    pub scaling: Option<Scaling>,
+}
+
+/// What the sessions of a proxy share.
+pub(crate) struct Proxy {
+    balancer: Arc<Balancer>,
+    scaler: Option<Arc<Scaler>>,
+    wake_timeout: Duration,
+}
+
+impl Proxy {
+    pub(crate) fn new(options: ProxyOptions) -> Proxy {
+        for counter in ["quire_proxy_moves_total", "quire_proxy_wakes_total", "quire_proxy_lost_sessions_total"] {
+            metrics::counter!(counter).increment(0);
+        }
+        metrics::gauge!("quire_proxy_sessions").increment(0);
+        let groups = options.scaling.iter().flat_map(|scaling| scaling.groups.clone());
+        let balancer = Arc::new(Balancer::new(groups));
+        Proxy { balancer, scaler: options.scaling.map(|scaling| Arc::new(Scaler::new(scaling))), wake_timeout: options.wake_timeout }
+    }
+
+    /// Follows the list of nodes until the future is dropped.
+    pub(crate) async fn follow(&self, peers: &Peers) {
+        let mut list = peers.watch();
+        loop {
+            let nodes = list.borrow_and_update().clone();
+            self.scaler.iter().for_each(|scaler| scaler.look(&nodes));
+            self.balancer.update(&nodes);
+            list.changed().await.expect("the list lives as long as its owner, who is borrowed");
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Which compute node gets a session. Each proxy keeps its own sessions even among the nodes of a group, so all sessions are even too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quire_client::Peer;
+use quire_kit::Shutdown;
+use quire_kit::clock::{self, Instant};
+use quire_sql::DEFAULT_GROUP;
+use tokio::sync::watch;
+
+/// A node that could not be reached or was full gets no session by a move for so long.
+const AVOIDED_FOR: Duration = Duration::from_secs(2);
+/// Names of groups that are remembered after their last node has gone.
+const GROUPS_MAX: usize = 1024;
+
+pub(crate) struct Balancer {
+    state: Mutex<State>,
+    /// Tells sessions to look whether they should move.
+    changed: watch::Sender<()>,
+}
+
+struct State {
+    nodes: Vec<Node>,
+    /// Those that have or had nodes, or can be woken.
+    groups: BTreeSet<String>,
+}
+
+struct Node {
+    peer: Peer,
+    seats: usize,
+    gone: Shutdown,
+    avoided_until: Option<Instant>,
+}
+
+/// A session's place on a node.
+pub(crate) struct Seat {
+    balancer: Arc<Balancer>,
+    pub(crate) peer: Peer,
+    /// Triggered when the node has left the list.
+    pub(crate) gone: Shutdown,
+    is_counted: bool,
+}
+
+/// What a session at rest should do.
+pub(crate) enum Advice {
+    Stay,
+    MoveTo(Box<Seat>),
+    /// Its node is stopping, and the group has no other.
+    Park,
+}
+
+impl State {
+    /// The node with the fewest of this proxy's sessions; among equals, with the fewest of all.
+    fn best(&mut self, group: &str, allows: impl Fn(&Node) -> bool) -> Option<&mut Node> {
+        let nodes = self.nodes.iter_mut().filter(|node| node.peer.group == group && !node.peer.is_draining && allows(node));
+        nodes.min_by_key(|node| (node.is_avoided(), node.seats, node.peer.load.sessions))
+    }
+
+    fn node(&mut self, id: u64) -> Option<&mut Node> {
+        self.nodes.iter_mut().find(|node| node.peer.id == id)
+    }
+
+    fn is_uneven(&self) -> bool {
+        let is_emptier =
+            |other: &Node, than: &Node| other.peer.group == than.peer.group && !other.peer.is_draining && other.seats + 1 < than.seats;
+        self.nodes.iter().any(|node| node.peer.is_draining && node.seats > 0 || self.nodes.iter().any(|other| is_emptier(other, node)))
+    }
+}
+
+impl Node {
+    fn is_avoided(&self) -> bool {
+        self.avoided_until.is_some_and(|until| clock::now() < until)
+    }
+
+    fn seat(&mut self, balancer: &Arc<Balancer>) -> Seat {
+        self.seats += 1;
+        Seat { balancer: balancer.clone(), peer: self.peer.clone(), gone: self.gone.clone(), is_counted: true }
+    }
+}
+
+impl Balancer {
+    pub(super) fn new(groups: impl Iterator<Item = String>) -> Balancer {
+        let state = State { nodes: vec![], groups: groups.chain([DEFAULT_GROUP.to_string()]).collect() };
+        Balancer { state: Mutex::new(state), changed: watch::Sender::new(()) }
+    }
+
+    /// Takes the newest list of nodes.
+    pub(super) fn update(&self, peers: &[Peer]) {
+        let mut state = self.state.lock();
+        state.nodes.extract_if(.., |node| peers.iter().all(|peer| peer.id != node.peer.id)).for_each(|node| node.gone.trigger());
+        let mut has_new = false;
+        for peer in peers.iter().filter(|peer| !peer.group.is_empty()) {
+            if let Some(node) = state.node(peer.id) {
+                node.peer = peer.clone();
+                continue;
+            }
+            has_new = true;
+            state.nodes.push(Node { peer: peer.clone(), seats: 0, gone: Shutdown::new(), avoided_until: None });
+            if state.groups.len() < GROUPS_MAX {
+                state.groups.insert(peer.group.clone());
+            }
+        }
+        if has_new || state.is_uneven() {
+            self.changed.send_replace(());
+        }
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    pub(super) fn knows(&self, group: &str) -> bool {
+        self.state.lock().groups.contains(group)
+    }
+
+    /// A place on the best node of a group, but for those that were tried.
+    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64]) -> Option<Seat> {
+        Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id))?.seat(self))
+    }
+}
+
+impl Seat {
+    /// A session that is to move counts on its new node from now on, so that others do not follow it needlessly.
+    pub(super) fn advice(&mut self) -> Advice {
+        let mut state = self.balancer.state.lock();
+        let Some((seats, is_draining)) = state.node(self.peer.id).map(|own| (own.seats, own.peer.is_draining)) else { return Advice::Stay };
+        let better = match state.best(&self.peer.group, |node| !node.is_avoided() && (is_draining || node.seats + 1 < seats)) {
+            Some(better) => better.seat(&self.balancer),
+            None => return if is_draining { Advice::Park } else { Advice::Stay },
+        };
+        state.node(self.peer.id).into_iter().for_each(|own| own.seats -= 1);
+        self.is_counted = false;
+        Advice::MoveTo(Box::new(better))
+    }
+
+    /// The move has failed: the session counts on this node again.
+    pub(super) fn stay(&mut self) {
+        if !std::mem::replace(&mut self.is_counted, true) {
+            self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats += 1);
+        }
+    }
+
+    pub(super) fn avoid_node(&self) {
+        self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.avoided_until = Some(clock::now() + AVOIDED_FOR));
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        // A node that has left the list and come back counts anew.
+        if self.is_counted && !self.gone.is_triggered() {
+            self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats = node.seats.saturating_sub(1));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peer(id: u64, is_draining: bool) -> Peer {
+        Peer { id, group: DEFAULT_GROUP.into(), is_draining, ..Peer::default() }
+    }
+
+    /// All sessions decide before any has moved. Gives the number of sessions on each of three nodes.
+    fn rebalance(seats: &mut [Seat]) -> [usize; 3] {
+        let advice: Vec<Advice> = seats.iter_mut().map(Seat::advice).collect();
+        for (seat, advice) in seats.iter_mut().zip(advice) {
+            if let Advice::MoveTo(better) = advice {
+                *seat = *better;
+            }
+        }
+        [1, 2, 3].map(|id| seats.iter().filter(|seat| seat.peer.id == id).count())
+    }
+
+    #[test]
+    fn sessions_spread_to_new_nodes_and_leave_those_that_drain() {
+        let balancer = Arc::new(Balancer::new(std::iter::empty()));
+        balancer.update(&[peer(1, false)]);
+        let mut seats: Vec<Seat> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[])).collect();
+        balancer.update(&[peer(1, false), peer(2, false), peer(3, false)]);
+        assert_eq!(rebalance(&mut seats), [4, 4, 4]);
+        balancer.update(&[peer(1, true), peer(2, false), peer(3, false)]);
+        assert_eq!(rebalance(&mut seats), [0, 6, 6]);
+        balancer.update(&[peer(2, true)]);
+        assert!(seats.iter_mut().all(|seat| if seat.peer.id == 2 {
+            matches!(seat.advice(), Advice::Park)
+        } else {
+            seat.gone.is_triggered()
+        }));
+    }
+}

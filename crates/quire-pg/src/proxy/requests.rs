@@ -1,0 +1,240 @@
+//! What a client's messages ask for. The proxy reads them only while a session is parked, and when a node was lost before it answered.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::Bytes;
+use quire_sql::{STATEMENT_KEY, SqlError, StatementKind, is_short, lost_transaction, statement_kinds, statement_text};
+
+use crate::frame::HEADER_BYTES;
+use crate::proxy::pipe::header;
+use crate::proxy::upstream::State;
+
+/// So much of each message is kept until it is answered, and so many messages. With more, nothing is known of a lost request.
+pub(super) const HEAD_BYTES: usize = 32 << 10;
+const KEPT_MAX: usize = 256;
+
+/// The messages that a node has been sent.
+#[derive(Default)]
+pub(super) struct Requests {
+    /// The beginnings of the latest of those that are not answered.
+    kept: VecDeque<Bytes>,
+    sent: u64,
+    answered: u64,
+}
+
+/// What becomes of the requests that a lost node had not answered.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Loss {
+    /// For each request its error, and whether the client is in a transaction block afterwards.
+    pub(super) errors: Vec<(SqlError, bool)>,
+    /// The last request has not come to its Sync.
+    pub(super) is_unfinished: bool,
+    /// The requests begin a transaction at most, and read or write nothing, so they can be sent again.
+    pub(super) is_harmless: bool,
+}
+
+/// 08007.
+pub(super) fn unknown_outcome() -> SqlError {
+    SqlError::new("08007", "the compute node was lost while it ran the statement")
+        .with_hint("The transaction may or may not have been committed; look before running it again.")
+}
+
+impl Requests {
+    pub(super) fn note(&mut self, head: Bytes) {
+        if self.kept.len() == KEPT_MAX {
+            self.kept.pop_front();
+        }
+        self.kept.push_back(head);
+        self.sent += 1;
+    }
+
+    /// The node has answered so many messages since the session came to it.
+    pub(super) fn answer(&mut self, count: u64) {
+        self.answered = count.min(self.sent);
+        while self.kept.len() as u64 > self.sent - self.answered {
+            self.kept.pop_front();
+        }
+    }
+
+    pub(super) fn are_answered(&self) -> bool {
+        self.sent == self.answered
+    }
+
+    /// The messages that are not answered, one after the other.
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        self.kept.iter().flatten().copied().collect()
+    }
+
+    /// `None` if a request cannot be read, so that nobody knows whether the client is in a transaction block.
+    pub(super) fn loss(&self, mut is_in_block: bool, state: &State) -> Option<Loss> {
+        let is_whole = |head: &Bytes| header(head).is_some_and(|(_, length)| length == head.len());
+        let mut loss = Loss { errors: vec![], is_unfinished: false, is_harmless: !is_in_block && self.kept.iter().all(is_whole) };
+        let (mut reader, mut may_commit) = (Reader::new(state, |text| text.len() <= 2 * HEAD_BYTES), false);
+        for (place, head) in self.kept.iter().enumerate() {
+            for kind in reader.runs(head)? {
+                loss.is_harmless &= matches!(kind, StatementKind::Begin | StatementKind::Chatter);
+                match kind {
+                    StatementKind::Begin => is_in_block = true,
+                    StatementKind::Commit { chains } => (may_commit, is_in_block) = (true, chains),
+                    StatementKind::Rollback { chains } => is_in_block = chains,
+                    StatementKind::Chatter => {}
+                    StatementKind::Work => may_commit |= !is_in_block,
+                }
+            }
+            loss.is_unfinished = !matches!(head[0], b'Q' | b'S' | b'F');
+            if !loss.is_unfinished || place + 1 == self.kept.len() {
+                loss.errors.push((if std::mem::take(&mut may_commit) { unknown_outcome() } else { lost_transaction() }, is_in_block));
+            }
+        }
+        // The node may have been waiting for the Flush of an unfinished request, which is not kept.
+        loss.is_harmless &= !loss.is_unfinished;
+        (self.kept.len() as u64 == self.sent - self.answered).then_some(loss)
+    }
+}
+
+/// What a parked session's next request is.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// It has not all come yet.
+    Incomplete,
+    /// So many bytes that need no compute node.
+    Chatter(usize),
+    Work,
+}
+
+pub(super) fn next_request(input: &[u8], state: &State) -> Next {
+    let (mut reader, mut end) = (Reader::new(state, is_short), 0);
+    while let Some((kind, length)) = header(&input[end..]) {
+        if length == 0 || end + length > HEAD_BYTES {
+            return Next::Work;
+        }
+        let Some(message) = input.get(end..end + length) else { break };
+        end += length;
+        // To describe a statement is to plan it, so the text of a Parse counts too.
+        let kinds = if kind == b'P' { reader.parse(message) } else { reader.runs(message) };
+        if !kinds.is_some_and(|kinds| kinds.iter().all(|kind| *kind == StatementKind::Chatter)) {
+            return Next::Work;
+        }
+        match kind {
+            b'Q' | b'S' | b'X' => return Next::Chatter(end),
+            b'P' | b'B' | b'D' | b'E' | b'C' => {}
+            _ => return Next::Work,
+        }
+    }
+    Next::Incomplete
+}
+
+/// Follows statements from Parse over Bind to Execute. `None` stands for a text that cannot be read.
+struct Reader<'a> {
+    state: &'a State,
+    may_parse: fn(&str) -> bool,
+    statements: HashMap<&'a [u8], Option<Vec<StatementKind>>>,
+    portals: HashMap<&'a [u8], Option<Vec<StatementKind>>>,
+}
+
+/// The first two strings of a message, each if it is there with its end.
+fn strings(message: &[u8]) -> [Option<&[u8]>; 2] {
+    let mut strings = message[HEADER_BYTES..].split_inclusive(|byte| *byte == 0).map(|string| string.strip_suffix(&[0]));
+    [strings.next().flatten(), strings.next().flatten()]
+}
+
+impl<'a> Reader<'a> {
+    fn new(state: &'a State, may_parse: fn(&str) -> bool) -> Reader<'a> {
+        Reader { state, may_parse, statements: HashMap::new(), portals: HashMap::new() }
+    }
+
+    fn kinds(&self, text: Option<&[u8]>) -> Option<Vec<StatementKind>> {
+        statement_kinds(std::str::from_utf8(text?).ok().filter(|text| (self.may_parse)(text))?)
+    }
+
+    fn parse(&mut self, message: &'a [u8]) -> Option<Vec<StatementKind>> {
+        let [name, text] = strings(message);
+        let kinds = self.kinds(text);
+        self.statements.insert(name?, kinds.clone());
+        kinds
+    }
+
+    fn prepared(&self, name: &[u8]) -> Option<Vec<StatementKind>> {
+        if let Some(kinds) = self.statements.get(name) {
+            return kinds.clone();
+        }
+        let entry = self.state.get(&format!("{STATEMENT_KEY}{}", std::str::from_utf8(name).ok()?))?;
+        statement_text(entry).map_or(Some(vec![StatementKind::Work]), |text| self.kinds(Some(text.as_bytes())))
+    }
+
+    /// The statements that a message runs.
+    fn runs(&mut self, message: &'a [u8]) -> Option<Vec<StatementKind>> {
+        match (message[0], strings(message)) {
+            (b'Q', [text, _]) => return self.kinds(text),
+            // A portal from an earlier request is a query's.
+            (b'E', [portal, _]) => return self.portals.get(portal?).cloned().unwrap_or(Some(vec![StatementKind::Work])),
+            (b'P', _) => drop(self.parse(message)),
+            (b'B', [portal, statement]) => drop(self.portals.insert(portal?, self.prepared(statement?))),
+            _ => {}
+        }
+        Some(vec![])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn message(kind: u8, body: &str) -> Vec<u8> {
+        [&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body.as_bytes()].concat()
+    }
+
+    fn extended(sql: &str) -> Vec<Vec<u8>> {
+        vec![message(b'P', &format!("\0{sql}\0\0\0")), message(b'B', "\0\0\0\0\0\0\0\0"), message(b'E', "\0\0\0\0\0"), message(b'S', "")]
+    }
+
+    fn query(sql: &str) -> Vec<Vec<u8>> {
+        vec![message(b'Q', &format!("{sql}\0"))]
+    }
+
+    fn lost(is_in_block: bool, messages: Vec<Vec<u8>>) -> Option<(Vec<(&'static str, bool)>, bool)> {
+        let mut requests = Requests::default();
+        messages.into_iter().for_each(|message| requests.note(message.into()));
+        let loss = requests.loss(is_in_block, &State::new())?;
+        Some((loss.errors.iter().map(|(error, is_in_block)| (error.code, *is_in_block)).collect(), loss.is_harmless))
+    }
+
+    #[test]
+    fn a_loss_is_certain_only_where_nothing_could_commit() {
+        for form in [query, extended] {
+            assert_eq!(lost(true, form("UPDATE t SET a = 1")), Some((vec![("40001", true)], false)));
+            assert_eq!(lost(false, form("UPDATE t SET a = 1")), Some((vec![("08007", false)], false)));
+            assert_eq!(lost(true, form("/* done */ END")), Some((vec![("08007", false)], false)));
+            assert_eq!(lost(false, form("BEGIN")), Some((vec![("40001", true)], true)));
+            assert_eq!(lost(false, form("no statement")), None);
+            let pipeline = [form("BEGIN"), form("DELETE FROM t"), form("COMMIT")].concat();
+            assert_eq!(lost(false, pipeline), Some((vec![("40001", true), ("40001", true), ("08007", false)], false)));
+        }
+        assert_eq!(lost(true, vec![query("SELECT 1").remove(0); KEPT_MAX + 1]), None);
+    }
+
+    #[test]
+    fn a_health_check_needs_no_compute_node() {
+        let next = |messages: &[Vec<u8>]| next_request(&messages.concat(), &State::new());
+        for form in [query, extended] {
+            assert_eq!(next(&[form("SELECT 1"), form("SELECT * FROM t")].concat()), Next::Chatter(form("SELECT 1").concat().len()));
+            assert_eq!(next(&form("SELECT * FROM t")), Next::Work);
+        }
+        assert_eq!(next(&extended("SELECT 1")[..3]), Next::Incomplete);
+    }
+
+    proptest! {
+        #[test]
+        fn broken_messages_are_no_reason_to_panic(messages in prop::collection::vec(("[QPBEDSC]", "[\0a1 ]{0,12}"), 0..6), cut in 0..9usize) {
+            let messages: Vec<Vec<u8>> = messages.iter().map(|(kind, body)| message(kind.as_bytes()[0], body)).collect();
+            let bytes = messages.concat();
+            let bytes = &bytes[..bytes.len().saturating_sub(cut)];
+            if let Next::Chatter(end) = next_request(bytes, &State::new()) {
+                prop_assert!(end <= bytes.len());
+            }
+            prop_assert!(lost(false, messages.clone()).is_none_or(|(errors, _)| errors.len() <= messages.len()));
+        }
+    }
+}

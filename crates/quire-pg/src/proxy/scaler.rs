@@ -1,0 +1,115 @@
+//! Scales an idle group to no node, and wakes it for a statement. What is idle, the nodes' reports say, so all proxies agree.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quire_client::Peer;
+use quire_kit::clock::{self, Instant};
+use quire_kit::task;
+
+/// While no node has come the group is woken again after so long: another proxy may have stopped it at the same moment.
+const WAKE_AGAIN: Duration = Duration::from_secs(10);
+/// Likewise after a wake that has failed.
+const WAKE_AGAIN_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Nodes that were to stop and still serve are stopped again after so long.
+const SLEEP_AGAIN: Duration = Duration::from_secs(60);
+
+/// What is to become of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scale {
+    /// It gets a node, unless it has one.
+    Wake,
+    /// All its nodes stop.
+    Sleep,
+}
+
+/// How groups are stopped and started.
+#[derive(Clone)]
+pub struct Scaling {
+    /// The groups that can be.
+    pub groups: Vec<String>,
+    /// A group without work for so long is stopped; `None` for never.
+    pub sleep_after: Option<Duration>,
+    /// Does it, or says why not.
+    pub scale: Arc<dyn Fn(String, Scale) -> BoxFuture<'static, Result<(), String>> + Send + Sync>,
+}
+
+pub(super) struct Scaler {
+    scaling: Scaling,
+    groups: Mutex<HashMap<String, Group>>,
+}
+
+#[derive(Default)]
+struct Group {
+    woken: Option<Instant>,
+    failure: Option<String>,
+    /// When it was stopped, and the nodes that it had then.
+    stopped: Option<(Instant, Vec<u64>)>,
+    /// Held while it is being stopped: a wake in the middle of that might find the old node and do nothing.
+    stopping: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Scaler {
+    pub(super) fn new(scaling: Scaling) -> Scaler {
+        Scaler { groups: Mutex::new(scaling.groups.iter().map(|name| (name.clone(), Group::default())).collect()), scaling }
+    }
+
+    /// Stops the groups whose nodes are all idle, and have only sessions that can be parked.
+    pub(super) fn look(&self, peers: &[Peer]) {
+        for (name, group) in self.groups.lock().iter_mut() {
+            let nodes: Vec<&Peer> = peers.iter().filter(|peer| peer.group == *name && !peer.is_draining).collect();
+            let ids: Vec<u64> = nodes.iter().map(|node| node.id).collect();
+            if nodes.is_empty() {
+                continue;
+            }
+            let was_stopped = group
+                .stopped
+                .as_ref()
+                .is_some_and(|(at, stopped)| clock::since(*at) < SLEEP_AGAIN && ids.iter().all(|id| stopped.contains(id)));
+            if !was_stopped {
+                (group.woken, group.failure) = (None, None);
+            }
+            let is_idle = |after| nodes.iter().all(|node| node.load.pinned == 0 && Duration::from_millis(node.load.idle_ms) >= after);
+            if was_stopped || !self.scaling.sleep_after.is_some_and(is_idle) {
+                continue;
+            }
+            group.stopped = Some((clock::now(), ids));
+            tracing::info!(group = name, "the group is idle: its nodes are stopped");
+            let (stopping, sleep, name) = (group.stopping.clone(), (self.scaling.scale)(name.clone(), Scale::Sleep), name.clone());
+            task::spawn("stop a group", async move {
+                let _stopping = stopping.lock().await;
+                if let Err(error) = clock::timeout(SLEEP_AGAIN, sleep).await.unwrap_or_else(|_| Err("it takes too long".into())) {
+                    tracing::warn!(group = name, error, "an idle group could not be stopped");
+                }
+            });
+        }
+    }
+
+    /// A statement waits for a node of the group. An error says why the last wake has failed.
+    pub(super) fn wake(self: &Arc<Self>, name: &str) -> Result<(), String> {
+        let mut groups = self.groups.lock();
+        let Some(group) = groups.get_mut(name) else { return Ok(()) };
+        let pause = if group.failure.is_some() { WAKE_AGAIN_AFTER_FAILURE } else { WAKE_AGAIN };
+        if group.woken.is_some_and(|at| clock::since(at) < pause) {
+            return group.failure.clone().map_or(Ok(()), Err);
+        }
+        let began = clock::now();
+        (group.woken, group.failure) = (Some(began), None);
+        tracing::info!(group = name, "a statement waits: the group is woken");
+        metrics::counter!("quire_proxy_wakes_total").increment(1);
+        let (scaler, stopping, name) = (self.clone(), group.stopping.clone(), name.to_string());
+        task::spawn("wake a group", async move {
+            drop(stopping.lock().await);
+            let Err(error) = (scaler.scaling.scale)(name.clone(), Scale::Wake).await else { return };
+            // A command that stays in the foreground ends with its node, long after the wake.
+            if let Some(group) = scaler.groups.lock().get_mut(&name).filter(|group| group.woken == Some(began)) {
+                tracing::warn!(group = name, error, "a group could not be woken");
+                (group.woken, group.failure) = (Some(clock::now()), Some(error));
+            }
+        });
+        Ok(())
+    }
+}

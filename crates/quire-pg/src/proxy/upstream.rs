@@ -1,0 +1,150 @@
+//! Opening a session on a compute node, or in the proxy's own engine.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use pgwire::messages::PgWireBackendMessage as Out;
+use quire_client::Peer;
+use quire_kit::clock;
+use quire_sql::SqlError;
+
+use crate::fields;
+use crate::frame::HEADER_BYTES;
+use crate::proxy::Proxy;
+use crate::proxy::balancer::Seat;
+use crate::proxy::pipe::Pipe;
+use crate::relayed::{ACCEPTED, CONTROL, HELLO, Hello, put_control, put_state};
+use crate::serve::Door;
+
+/// A node on the same network answers in microseconds; one that takes so long is gone.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// While a statement waits for a node: how often the nodes that have refused it are tried again, and the wake is looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// A session's state as its node has reported it.
+pub(crate) type State = BTreeMap<String, Vec<u8>>;
+
+/// A session on a node.
+pub(crate) struct Upstream {
+    pub(crate) pipe: Pipe,
+    /// `None` for a session in this process.
+    pub(crate) seat: Option<Seat>,
+}
+
+/// Why there is no session.
+pub(crate) struct Refusal {
+    /// An ErrorResponse for the client.
+    pub(crate) message: Bytes,
+    /// Another node may take the session.
+    is_of_node: bool,
+}
+
+/// An error as a message.
+pub(crate) fn error_message(error: &SqlError, severity: &str) -> Bytes {
+    let mut message = BytesMut::new();
+    Out::ErrorResponse(fields::error(error, severity)).encode(&mut message).expect("an error of the proxy's own is short");
+    message.freeze()
+}
+
+/// A field of an ErrorResponse or a NoticeResponse.
+pub(crate) fn field(message: &[u8], kind: u8) -> Option<String> {
+    let mut fields = message.get(HEADER_BYTES..)?.split(|byte| *byte == 0);
+    fields.find_map(|field| Some(String::from_utf8_lossy(field.strip_prefix(&[kind])?).into_owned()))
+}
+
+impl From<SqlError> for Refusal {
+    fn from(error: SqlError) -> Refusal {
+        Refusal { message: error_message(&error, "FATAL"), is_of_node: true }
+    }
+}
+
+impl Upstream {
+    /// In this process.
+    pub(crate) async fn here(door: &Door, hello: &Hello, state: &State) -> Result<Upstream, Refusal> {
+        let own = Peer { address: door.options.own_address.to_string(), ..door.node.clone() };
+        Ok(Upstream { pipe: open(door, &own, hello, state).await?, seat: None })
+    }
+
+    pub(super) async fn on(door: &Door, seat: Seat, hello: &Hello, state: &State) -> Result<Upstream, Refusal> {
+        let opened = tokio::select! {
+            opened = open(door, &seat.peer, hello, state) => opened,
+            () = seat.gone.triggered() => Err(unreachable_node(&seat.peer, "it has left the cluster").into()),
+        };
+        if let Err(refusal) = &opened {
+            tracing::info!(node = seat.peer.name, reason = field(&refusal.message, b'M'), "a compute node has not taken a session");
+            if refusal.is_of_node {
+                seat.avoid_node();
+            }
+        }
+        Ok(Upstream { pipe: opened?, seat: Some(seat) })
+    }
+}
+
+fn unreachable_node(node: &Peer, reason: impl ToString) -> SqlError {
+    SqlError::new("57P03", format!("compute node \"{}\" cannot be reached: {}", node.name, reason.to_string()))
+}
+
+async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<Pipe, Refusal> {
+    let connected = clock::timeout(CONNECT_TIMEOUT, door.engine.peers().connect_session(&node.address)).await;
+    let io = connected.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
+    let mut pipe = Pipe::new(io, BytesMut::new(), BytesMut::new());
+    let hello = Hello { token: node.token.clone(), entries: state.len(), ..hello.clone() };
+    put_control(&mut pipe.output, HELLO, &[&serde_json::to_vec(&hello).expect("a hello is plain data")]);
+    state.iter().for_each(|(key, value)| put_state(&mut pipe.output, key, value));
+    let answer = clock::timeout(door.options.startup_timeout, async {
+        pipe.drain().await?;
+        pipe.message().await
+    });
+    let message = answer.await.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
+    match (message[0], message.get(HEADER_BYTES)) {
+        (CONTROL, Some(&ACCEPTED)) => Ok(pipe),
+        (b'E', _) => Err(Refusal { is_of_node: matches!(field(&message, b'C').as_deref(), Some("57P03" | "53300")), message }),
+        _ => Err(unreachable_node(node, "it speaks another protocol").into()),
+    }
+}
+
+impl Proxy {
+    /// 08004 for a group that has never had a node and cannot be woken.
+    pub(crate) fn check_group(&self, group: &str) -> Result<(), SqlError> {
+        match self.balancer.knows(group) {
+            true => Ok(()),
+            false => Err(SqlError::new("08004", format!("there is no group of compute nodes named \"{group}\""))),
+        }
+    }
+
+    /// Opens a session on a node of its group; `None` if no node takes it now. A new session is refused where all nodes are full.
+    pub(super) async fn open(&self, door: &Door, hello: &Hello, state: &State) -> Result<Option<Upstream>, Refusal> {
+        let (mut tried, mut full) = (vec![], None);
+        while let Some(seat) = self.balancer.seat(&hello.group, &tried) {
+            tried.push(seat.peer.id);
+            match Upstream::on(door, seat, hello, state).await {
+                Ok(upstream) => return Ok(Some(upstream)),
+                Err(refusal) if !refusal.is_of_node => return Err(refusal),
+                Err(refusal) if state.is_empty() && field(&refusal.message, b'C').as_deref() == Some("53300") => full = Some(refusal),
+                Err(_) => {}
+            }
+        }
+        full.map_or(Ok(None), Err)
+    }
+
+    /// Like [`Proxy::open`], but wakes the group and waits for a node. The inner error says why none has come.
+    pub(crate) async fn wake(&self, door: &Door, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, Refusal> {
+        let (began, mut changes, group) = (clock::now(), self.balancer.changes(), &hello.group);
+        loop {
+            if let Some(upstream) = self.open(door, hello, state).await? {
+                return Ok(Ok(upstream));
+            }
+            if let Some(Err(reason)) = self.scaler.as_ref().map(|scaler| scaler.wake(group)) {
+                return Ok(Err(SqlError::new("57P03", format!("group \"{group}\" could not be woken")).with_detail(reason)));
+            }
+            if clock::since(began) >= self.wake_timeout {
+                let message = format!("no compute node of group \"{group}\" has taken the session within {:?}", self.wake_timeout);
+                return Ok(Err(
+                    SqlError::new("57P03", message).with_hint("The proxy's log says why nodes have refused it, if there are any.")
+                ));
+            }
+            let _unchanged = clock::timeout(LOOK_EVERY, changes.changed()).await;
+        }
+    }
+}

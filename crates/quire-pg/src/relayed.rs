@@ -1,0 +1,219 @@
+//! Sessions that a proxy relays, as their node serves them, and the messages that proxy and node add to PostgreSQL's.
+//!
+//! The proxy has checked the client. It begins with a [`Hello`] and the session's state, and the node answers [`ACCEPTED`] or with an error.
+//! From then on the connection carries the client's messages. The node adds what the proxy needs to move the session at any time.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes};
+use quire_client::is_same_secret;
+use quire_kit::clock;
+use quire_sql::{Encryption, Session, SessionOptions, SqlError, StateEntry};
+use serde::{Deserialize, Serialize};
+
+use crate::connection::Connection;
+use crate::serve::{Door, Place};
+use crate::startup::{Who, open_session, refuse, shutting_down, welcome};
+use crate::stream::Stream;
+use crate::wire::{Wire, WireError, protocol_violation};
+
+/// The type of these messages, which PostgreSQL does not use. The first byte of the body says which of the following it is.
+pub(crate) const CONTROL: u8 = b'x';
+/// To the node: a [`Hello`] as JSON.
+pub(crate) const HELLO: u8 = b'H';
+/// Both ways: an entry of the session's state, as its key, a zero byte and its value.
+pub(crate) const STATE: u8 = b'S';
+/// The session is open.
+pub(crate) const ACCEPTED: u8 = b'A';
+/// What keeps the session on its node, in words; empty when nothing does any more.
+pub(crate) const PIN: u8 = b'P';
+/// Before each ReadyForQuery: how many [counted](is_counted) messages the node has read, in eight bytes.
+pub(crate) const ANSWERED: u8 = b'R';
+/// The node ends the session on purpose, and tells the client why.
+pub(crate) const ENDED: u8 = b'E';
+
+/// A startup packet has at most 10,000 bytes, and JSON takes up to six for one.
+const HELLO_BYTES_MAX: usize = 128 << 10;
+const STATE_BYTES_MAX: usize = i32::MAX as usize;
+
+/// Whether a client's message is answered by the next ReadyForQuery. What is left of a failed COPY, and a Flush, may come after that.
+pub(crate) fn is_counted(kind: u8) -> bool {
+    !matches!(kind, b'd' | b'c' | b'f' | b'H')
+}
+
+pub(crate) fn put_control(output: &mut impl BufMut, kind: u8, parts: &[&[u8]]) {
+    output.put_u8(CONTROL);
+    output.put_u32(5 + parts.iter().map(|part| part.len() as u32).sum::<u32>());
+    output.put_u8(kind);
+    parts.iter().for_each(|part| output.put_slice(part));
+}
+
+pub(crate) fn put_state(output: &mut impl BufMut, key: &str, value: &[u8]) {
+    put_control(output, STATE, &[key.as_bytes(), &[0], value]);
+}
+
+pub(crate) fn state_entry(payload: &[u8]) -> Option<StateEntry> {
+    let end = payload.iter().position(|byte| *byte == 0)?;
+    Some((String::from_utf8(payload[..end].to_vec()).ok()?, payload[end + 1..].to_vec()))
+}
+
+/// Whose session it is. Other versions of Quire read it: a new field needs a default.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Hello {
+    /// The node's, from the list of nodes.
+    pub(crate) token: String,
+    pub(crate) proxy: String,
+    /// Whether the proxy has a password file, and a file of rules.
+    pub(crate) checks: (bool, bool),
+    pub(crate) user: String,
+    pub(crate) database: String,
+    pub(crate) parameters: Vec<(String, String)>,
+    pub(crate) group: String,
+    pub(crate) client: Option<SocketAddr>,
+    pub(crate) local: Option<SocketAddr>,
+    pub(crate) encryption: Option<Encryption>,
+    pub(crate) offers_tls: bool,
+    pub(crate) pid: i32,
+    pub(crate) secret: Vec<u8>,
+    pub(crate) is_monitor: bool,
+    /// So many entries of state follow. With any, the session has been on another node, and its client is not greeted again.
+    pub(crate) entries: usize,
+    /// The session had a transaction block on a node that was lost; and whether the client is still to be told.
+    pub(crate) lost_block: Option<bool>,
+}
+
+impl Hello {
+    /// For the session of a client that this node has let in.
+    pub(crate) fn of(door: &Door, options: SessionOptions) -> Hello {
+        let SessionOptions { user, database, parameters, group, local, encryption, offers_tls, is_monitor, .. } = options;
+        let (client, pid, secret) = (options.peer.parse().ok(), options.backend_pid, options.cancel_secret);
+        let (proxy, checks) = (door.node.name.clone(), door.access.checks());
+        Hello {
+            proxy,
+            checks,
+            user,
+            database,
+            parameters,
+            group,
+            client,
+            local,
+            encryption,
+            offers_tls,
+            pid,
+            secret,
+            is_monitor,
+            ..Hello::default()
+        }
+    }
+}
+
+/// Serves a connection of the peer port that carries a session.
+pub(crate) async fn greet(door: &Arc<Door>, connection: quire_link::Connection) {
+    let mut wire = Wire::over(match connection {
+        quire_link::Connection::Plain(stream) => Stream::Clear(stream),
+        quire_link::Connection::Encrypted(stream, _) => Stream::Encrypted(stream),
+    });
+    let opened = clock::timeout(door.options.startup_timeout, Box::pin(open(door, &mut wire))).await;
+    match opened.unwrap_or_else(|_| Err(protocol_violation("no startup packet in time"))) {
+        Ok((session, _place, who, is_resumed)) => {
+            let mut connection = Connection::new(door.clone(), wire, session, who).relayed(is_resumed);
+            let ended = connection.run().await;
+            connection.end(ended).await;
+        }
+        Err(error) => refuse(wire, error).await,
+    }
+}
+
+async fn read(wire: &mut Wire, kind: u8, bytes_max: usize) -> Result<Bytes, WireError> {
+    let body = wire.read_control(bytes_max).await?;
+    if body.first() == Some(&kind) { Ok(body.slice(1..)) } else { Err(protocol_violation("this port is for Quire's own nodes")) }
+}
+
+async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Place>, Who, bool), WireError> {
+    let hello = read(wire, HELLO, HELLO_BYTES_MAX).await?;
+    let hello: Hello = serde_json::from_slice(&hello).map_err(|error| protocol_violation(format!("invalid startup packet: {error}")))?;
+    check(door, &hello).map_err(WireError::Protocol)?;
+    let mut state = vec![];
+    for _ in 0..hello.entries {
+        state
+            .push(state_entry(&read(wire, STATE, STATE_BYTES_MAX).await?).ok_or_else(|| protocol_violation("invalid state of a session"))?);
+    }
+    // A proxy has counted its parked sessions as its clients.
+    let place = if door.proxy.is_some() { None } else { Some(door.place()?) };
+    let Hello { user, database, parameters, group, client, local, encryption, offers_tls, pid, secret, is_monitor, .. } = hello;
+    let peer = client.ok_or_else(|| protocol_violation("the session has no client"))?;
+    let who = Who { user: user.clone(), database: database.clone(), peer, pid };
+    let mut options = SessionOptions {
+        user,
+        database,
+        parameters,
+        peer: peer.to_string(),
+        local,
+        encryption,
+        offers_tls,
+        connections_max: door.options.connections_max,
+        keepalive: wire.keepalive,
+        backend_pid: pid,
+        cancel_secret: secret.clone(),
+        group,
+        proxy: Some(hello.proxy),
+        is_monitor,
+        ..SessionOptions::default()
+    };
+    let mut session = if state.is_empty() {
+        options.login = Some(door.engine.login(&options.user).await.map_err(WireError::Protocol)?);
+        open_session(door, options)?
+    } else {
+        door.engine.resume(options, &state).await.map_err(WireError::Protocol)?
+    };
+    put_control(&mut wire.output, ACCEPTED, &[]);
+    if state.is_empty() {
+        welcome(wire, &session, pid, secret);
+    }
+    hello.lost_block.into_iter().for_each(|is_untold| session.lose_block(is_untold));
+    Ok((session, place, who, !state.is_empty()))
+}
+
+fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
+    if !is_same_secret(hello.token.as_bytes(), door.node.token.as_bytes()) {
+        // A node that has taken the address of another may get that one's sessions for a moment.
+        return Err(SqlError::new("57P03", "the token is not this node's"));
+    }
+    let ((has_password, has_rules), (asks_password, asks_rules)) = (hello.checks, door.access.checks());
+    if asks_password && !has_password || asks_rules && !has_rules {
+        return Err(SqlError::new("28000", "the proxy checks less than the compute node asks for")
+            .with_hint("Give the proxy the --admin-password-file and --hba-file that compute nodes have."));
+    }
+    if door.proxy.is_none() && door.stop.drain.is_triggered() {
+        return Err(SqlError::new("57P03", shutting_down().message));
+    }
+    Ok(())
+}
+
+/// What a connection has told its proxy.
+pub(crate) struct Relayed {
+    pin: Option<&'static str>,
+    /// The client has had its ReadyForQuery from the session's last node.
+    pub(crate) was_ready: bool,
+}
+
+impl Connection {
+    fn relayed(mut self, was_ready: bool) -> Connection {
+        self.relayed = Some(Relayed { pin: None, was_ready });
+        self
+    }
+
+    /// Sends the proxy, if there is one, what has changed in the session's state.
+    pub(crate) fn tell_proxy(&mut self) {
+        let Some(relayed) = &mut self.relayed else { return };
+        for (key, value) in self.session.take_state_changes() {
+            put_state(&mut self.wire.output, &key, &value);
+        }
+        let pin = self.session.pin();
+        if std::mem::replace(&mut relayed.pin, pin) != pin {
+            put_control(&mut self.wire.output, PIN, &[pin.unwrap_or_default().as_bytes()]);
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! A plan's execution: its admission, its share of the memory, and its further attempts when the memory does not suffice.
+//!
+//! A query that runs out of memory before its first rows runs again: alone if others ran beside it, and then with joins that sort, which
+//! spill, if it has hash joins.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use arrow::record_batch::RecordBatch;
+use datafusion::common::{Result, resources_err};
+use datafusion::config::ConfigOptions;
+use datafusion::error::DataFusionError;
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
+use datafusion::prelude::SessionContext;
+use futures::{StreamExt, TryStreamExt, stream};
+use quire_kit::{clock, threads};
+use quire_optimizer::contains_expression;
+
+use crate::SqlError;
+use crate::execution::guarded_operators::union_order;
+use crate::execution::task_context::{task_context, with_runtime};
+use crate::planner::per_row_subqueries;
+use crate::planner::query_size::is_large;
+use crate::table::scan_exec::begin_scans;
+use crate::transaction::admission::{Admission, Presence, Ticket};
+use crate::transaction::open_sessions::OpenSession;
+use crate::transaction::scope::ScopeCell;
+
+/// Of the memory that queries hold, while some of it is to become free; without a change over so many looks nothing more will.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+const STEADY_LOOKS: usize = 50;
+/// Others may come and go all the time.
+const LOOKS_MAX: usize = 200;
+
+/// An extension of a session's configuration: the node's queue, and whose queries these are.
+pub(crate) struct Applicant {
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) cell: Weak<ScopeCell>,
+}
+
+/// A query on its way to its first rows.
+struct Run {
+    context: SessionContext,
+    plan: LogicalPlan,
+    is_optimized: bool,
+    admission: Arc<Admission>,
+    cell: Weak<ScopeCell>,
+}
+
+/// One execution of a plan.
+struct Attempt {
+    // Dropped first: the place is free only when the operators have been told to stop.
+    rows: SendableRecordBatchStream,
+    ticket: Option<Arc<Ticket>>,
+    share: Option<Arc<Share>>,
+    presence: Presence,
+}
+
+/// Starts a physical plan, which was made of the logical one. A large query that finds no place starts when it gets one.
+pub(super) fn run(
+    context: &SessionContext,
+    (plan, is_optimized): (&LogicalPlan, bool),
+    physical: Arc<dyn ExecutionPlan>,
+) -> Result<SendableRecordBatchStream> {
+    let task = task_context(&*context.state_ref().read());
+    let Some(applicant) = task.session_config().get_extension::<Applicant>() else { return union_order::execute(physical, task) };
+    let (admission, cell) = (applicant.admission.clone(), applicant.cell.clone());
+    let run = Run { context: context.clone(), plan: plan.clone(), is_optimized, admission, cell };
+    let started = match is_large(&physical).then(|| run.admission.try_admit(run.session())) {
+        Some(None) => None,
+        ticket => Some(run.start(&physical, &task, ticket.flatten(), true)?),
+    };
+    let schema = started.as_ref().map_or_else(|| physical.schema(), |attempt| attempt.rows.schema());
+    let rows = Box::pin(async move {
+        let attempt = match started {
+            Some(attempt) => attempt,
+            None => run.start(&physical, &task, Some(run.admission.admit(run.session(), false).await), true)?,
+        };
+        run.until_first_rows(attempt, has_hash_join(physical.as_ref())).await
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(rows).try_flatten())))
+}
+
+impl Run {
+    fn session(&self) -> Option<Arc<OpenSession>> {
+        self.cell.upgrade()?.own_session()
+    }
+
+    /// Whether a second execution does nothing twice.
+    fn is_repeatable(&self) -> bool {
+        contains_expression(&self.plan, Expr::is_volatile_node).is_ok_and(|is_volatile| !is_volatile)
+    }
+
+    fn start(&self, physical: &Arc<dyn ExecutionPlan>, task: &Arc<TaskContext>, ticket: Option<Ticket>, is_first: bool) -> Result<Attempt> {
+        let (ticket, runtime) = (ticket.map(Arc::new), task.runtime_env());
+        let share = ticket.as_ref().map(|ticket| {
+            Arc::new(Share {
+                pool: runtime.memory_pool.clone(),
+                ticket: Arc::downgrade(ticket),
+                session: self.session(),
+                half: self.admission.half_memory(),
+                yields: AtomicBool::new(is_first && self.is_repeatable()),
+                reserved: AtomicUsize::new(0),
+            })
+        });
+        let task = match &share {
+            Some(share) => with_runtime(task, RuntimeEnv { memory_pool: share.clone(), ..RuntimeEnv::clone(&runtime) }),
+            None => task.clone(),
+        };
+        let rows = threads::start_apart(|| {
+            let rows = union_order::execute(physical.clone(), task)?;
+            begin_scans(physical).map(|()| rows)
+        })?;
+        Ok(Attempt { rows, ticket, share, presence: self.admission.presence() })
+    }
+
+    /// The rows of the first attempt that gives any.
+    async fn until_first_rows(
+        self,
+        mut attempt: Attempt,
+        mut may_sort_joins: bool,
+    ) -> Result<stream::BoxStream<'static, Result<RecordBatch>>> {
+        let mut is_first = true;
+        loop {
+            let error = match stream::poll_fn(|context| attempt.poll(context)).next().await {
+                Some(Err(error)) if is_out_of_memory(&error) => error,
+                first => {
+                    attempt.share.iter().for_each(|share| share.yields.store(false, Ordering::Relaxed));
+                    let rest = first.is_some().then(|| stream::poll_fn(move |context| attempt.poll(context)));
+                    return Ok(stream::iter(first).chain(stream::iter(rest).flatten()).boxed());
+                }
+            };
+            let mut state = self.context.state();
+            if std::mem::take(&mut is_first) && attempt.presence.had_company() && self.is_repeatable() {
+                tracing::info!(%error, "a query has run out of memory beside others: it runs again alone");
+                metrics::counter!("quire_sql_queries_alone_total").increment(1);
+            } else if std::mem::take(&mut may_sort_joins) {
+                tracing::info!(%error, "a hash join does not fit in memory: the query runs again with joins that sort");
+                metrics::counter!("quire_sql_merged_joins_total").increment(1);
+                prefer_sorting_joins(state.config_mut().options_mut());
+            } else {
+                return Err(error);
+            }
+            drop(attempt);
+            let ticket = self.admission.admit(self.session(), true).await;
+            ticket.note_rest(false);
+            released(state.runtime_env().memory_pool.as_ref()).await;
+            let physical = match self.is_optimized {
+                true => Box::pin(per_row_subqueries::of_optimized(&state, &self.plan)).await?,
+                false => Box::pin(per_row_subqueries::physical_plan(&state, &self.plan, &self.context.state_weak_ref())).await?.0,
+            };
+            attempt = self.start(&physical, &task_context(&state), Some(ticket), false)?;
+            self.session().iter().for_each(|session| session.costs.lock().plan = Some(physical.clone()));
+        }
+    }
+}
+
+impl Attempt {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
+        let Some(ticket) = &self.ticket else { return self.rows.poll_next_unpin(context) };
+        ticket.note_rest(false);
+        let next = self.rows.poll_next_unpin(context);
+        ticket.note_rest(next.is_ready());
+        if matches!(next, Poll::Ready(None)) {
+            self.ticket = None;
+        }
+        next
+    }
+}
+
+/// The node's memory as one large query sees it.
+struct Share {
+    pool: Arc<dyn MemoryPool>,
+    ticket: Weak<Ticket>,
+    session: Option<Arc<OpenSession>>,
+    half: usize,
+    /// The query can still run again. So it takes at most half of the memory beside others, which may have sent rows already.
+    yields: AtomicBool,
+    reserved: AtomicUsize,
+}
+
+impl Share {
+    fn note_growth(&self, bytes: usize) {
+        let reserved = self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if let Some(mut costs) = self.session.as_ref().map(|session| session.costs.lock()) {
+            costs.peak_bytes = costs.peak_bytes.max(reserved);
+        }
+    }
+}
+
+impl fmt::Debug for Share {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.pool, f)
+    }
+}
+
+impl fmt::Display for Share {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.pool, f)
+    }
+}
+
+impl MemoryPool for Share {
+    fn name(&self) -> &str {
+        self.pool.name()
+    }
+
+    fn register(&self, consumer: &MemoryConsumer) {
+        self.pool.register(consumer);
+    }
+
+    fn unregister(&self, consumer: &MemoryConsumer) {
+        self.pool.unregister(consumer);
+    }
+
+    fn grow(&self, reservation: &MemoryReservation, additional: usize) {
+        self.pool.grow(reservation, additional);
+        self.note_growth(additional);
+    }
+
+    fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
+        self.pool.shrink(reservation, shrink);
+        self.reserved.fetch_sub(shrink, Ordering::Relaxed);
+    }
+
+    fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
+        if self.reserved.load(Ordering::Relaxed).saturating_add(additional) > self.half
+            && self.yields.load(Ordering::Relaxed)
+            && self.ticket.upgrade().is_some_and(|ticket| ticket.has_company())
+        {
+            return resources_err!(
+                "{} would give its query more than half of the memory, beside other queries",
+                reservation.consumer().name()
+            );
+        }
+        self.pool.try_grow(reservation, additional).inspect(|()| self.note_growth(additional))
+    }
+
+    fn reserved(&self) -> usize {
+        self.pool.reserved()
+    }
+
+    fn memory_limit(&self) -> MemoryLimit {
+        self.pool.memory_limit()
+    }
+}
+
+fn has_hash_join(plan: &dyn ExecutionPlan) -> bool {
+    plan.downcast_ref::<HashJoinExec>().is_some() || plan.children().into_iter().any(|child| has_hash_join(child.as_ref()))
+}
+
+/// Waits until what a dropped stream held is free, which the next attempt wants: its tasks end a moment after it. On a busy machine that
+/// is longer than anybody could tell it from what others hold, so while most of the pool is taken the wait goes on.
+async fn released(pool: &dyn MemoryPool) {
+    let has_room = |held: usize| !matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if held > limit / 2);
+    let (mut held, mut steady) = (pool.reserved(), 0);
+    for _ in 0..LOOKS_MAX {
+        if held == 0 || steady >= STEADY_LOOKS && has_room(held) {
+            break;
+        }
+        clock::sleep(LOOK_EVERY).await;
+        let now = pool.reserved();
+        steady = if now < held { 0 } else { steady + 1 };
+        held = now;
+    }
+}
+
+/// Has joins planned that sort both sides.
+pub(crate) fn prefer_sorting_joins(options: &mut ConfigOptions) {
+    options.optimizer.prefer_hash_join = false;
+    // In a single partition the planner knows no other joins.
+    options.execution.target_partitions = options.execution.target_partitions.max(2);
+}
+
+/// Whoever has run out: a join that just fits leaves nothing for the functions above it.
+fn is_out_of_memory(error: &DataFusionError) -> bool {
+    match error.find_root() {
+        DataFusionError::External(error) => error.downcast_ref::<SqlError>().is_some_and(|error| error.code == "53200"),
+        root => matches!(root, DataFusionError::ResourcesExhausted(_)),
+    }
+}

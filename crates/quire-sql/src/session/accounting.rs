@@ -1,0 +1,63 @@
+//! What a statement has cost, added to its node's counters, totals and profiles.
+
+use std::sync::atomic::Ordering;
+
+use crate::SqlError;
+use crate::base::work::Work;
+use crate::session::connection::Session;
+use crate::transaction::open_sessions;
+use crate::transaction::profiles::{Profile, SLOW_MILLISECONDS};
+use crate::transaction::statement_totals::Total;
+
+impl Session {
+    /// What the last statement cost, which took so long and gave so many rows. Ask once its rows have been sent: a plan counts while it runs.
+    pub fn take_work(&mut self, seconds: f64, outcome: Result<u64, &SqlError>) -> Work {
+        let (mut running, costs) = (std::mem::take(&mut self.statement.work), std::mem::take(&mut *self.listed.costs.lock()));
+        running.plan = costs.plan.or(running.plan);
+        let (work, node) = (running.figures(), &self.statement.engine.open_sessions);
+        if self.listed.is_monitor {
+            return work;
+        }
+        node.counters.statements.fetch_add(1, Ordering::Relaxed);
+        node.counters.microseconds.fetch_add((seconds * 1e6) as u64, Ordering::Relaxed);
+        if outcome.is_err() {
+            node.counters.errors.fetch_add(1, Ordering::Relaxed);
+        }
+        if !std::mem::take(&mut self.is_chatter) {
+            node.counters.last_work.store(self.statement.cell.moments.statement() + (seconds * 1e6) as i64, Ordering::Relaxed);
+        }
+        // A statement that failed before it ran has no shape.
+        let shape = self.shapes.latest().filter(|_| outcome.is_ok() || running.has_run);
+        let (Some(shape), Ok(identity)) = (shape, self.statement.cell.identity()) else { return work };
+        let (database, role) = (self.statement.cell.database(), identity.current);
+        let (milliseconds, queued_milliseconds) = (seconds * 1e3, costs.queued.as_secs_f64() * 1e3);
+        node.statements.add((database, role), shape, |total: &mut Total| {
+            total.queued += queued_milliseconds;
+            match outcome {
+                Ok(rows) => total.add(milliseconds, rows, &work),
+                Err(error) => total.add_failure(error.code),
+            }
+        });
+        if let Some(plan) = running.plan.as_ref().filter(|_| milliseconds >= SLOW_MILLISECONDS) {
+            let profile = Profile {
+                node: node.node.clone(),
+                pid: self.listed.pid,
+                database,
+                role,
+                shape_id: shape.id,
+                text: shape.text.to_string(),
+                ended: open_sessions::now(),
+                milliseconds,
+                queued_milliseconds,
+                rows: outcome.unwrap_or(0),
+                peak_bytes: Some(costs.peak_bytes as u64).filter(|bytes| *bytes > 0),
+                bytes_memory: work.bytes_memory,
+                bytes_disk: work.bytes_disk,
+                bytes_remote: work.bytes_remote,
+                ..Profile::default()
+            };
+            node.profiles.add(profile, plan);
+        }
+        work
+    }
+}

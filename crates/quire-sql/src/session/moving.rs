@@ -1,0 +1,278 @@
+//! A session that a proxy relays can move to another node between transactions, also when its node has died.
+//!
+//! So the session tells the proxy each change of its state, as entries of a map. The proxy does not read them, and hands the whole map to the
+//! next node. Values are JSON that other versions of Quire read: a new field needs a default. Prepared statements arrive *dormant*, and are
+//! analysed when they are first used, so that a move costs the same however many there are.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::Statement;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quire_types::{DatabaseId, RoleId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::SqlError;
+use crate::base::options::{Login, SessionOptions};
+use crate::base::result::{CHANGED_RESULT, WireType};
+use crate::base::settings::SettingsState;
+use crate::base::wire_oids::{description, parameter_type};
+use crate::planner::engine::Engine;
+use crate::session::connection::Session;
+use crate::session::prepared::Prepared;
+use crate::session::prepared_statements::wire_type;
+use crate::session::transaction_block::Block;
+use crate::syntax::identifiers::{fold, split};
+use crate::syntax::parse::Parsed;
+use crate::syntax::pg_statement::Command;
+use crate::transaction::named_statements::ListedStatement;
+use crate::transaction::open_sessions;
+use crate::transaction::sequences::SequencesState;
+
+const IDENTITY: &str = "identity";
+const SETTINGS: &str = "settings";
+const SEQUENCES: &str = "sequences";
+/// The key of a prepared statement is its name behind this prefix.
+pub const STATEMENT_KEY: &str = "statement ";
+
+/// A key and its value. An empty value removes the key.
+pub type StateEntry = (String, Vec<u8>);
+
+/// What a session has told its proxy, and what it still has to.
+#[derive(Default)]
+pub(crate) struct Mobility {
+    changes: Vec<StateEntry>,
+    has_told_identity: bool,
+    settings: Option<SettingsState>,
+    sequences: SequencesState,
+    dormant: HashMap<String, StatementState>,
+    /// The block has failed because its node was lost, and the client has not been told yet.
+    pub(super) is_lost: bool,
+}
+
+/// By ids, because a name may come to mean another role or database while the session lasts.
+#[derive(Serialize, Deserialize)]
+struct IdentityState {
+    role: RoleId,
+    database: DatabaseId,
+    began: i64,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StatementState {
+    /// As the client sent it.
+    text: String,
+    /// The text with its passwords masked, if it has any.
+    shown: Option<String>,
+    /// The text has a PREPARE of this statement.
+    is_by_sql: bool,
+    made: i64,
+    /// The oids that the client gave for parameters, and those that it was told of parameters and columns.
+    given: Vec<u32>,
+    parameters: Vec<u32>,
+    columns: Option<Vec<u32>>,
+}
+
+/// The text in the entry of a prepared statement; `None` for a statement of PREPARE, which is a query or a change of rows.
+pub fn statement_text(value: &[u8]) -> Option<String> {
+    serde_json::from_slice::<StatementState>(value).ok().filter(|state| !state.is_by_sql).map(|state| state.text)
+}
+
+/// 40001.
+pub fn lost_transaction() -> SqlError {
+    SqlError::new("40001", "the transaction was rolled back because its compute node was lost")
+        .with_hint("The transaction might succeed if retried.")
+}
+
+fn encoded(key: &str, value: &impl Serialize) -> StateEntry {
+    (key.to_string(), serde_json::to_vec(value).expect("a session's state is plain data"))
+}
+
+fn decoded<T: DeserializeOwned>((key, value): &StateEntry) -> Result<T, SqlError> {
+    serde_json::from_slice(value).map_err(|error| SqlError::new("08P01", format!("the session's {key} cannot be read: {error}")))
+}
+
+fn oids(prepared: &Prepared) -> (Vec<u32>, Option<Vec<u32>>) {
+    let columns = prepared.columns.as_ref().map(|columns| columns.iter().map(|column| description(column.ty).0).collect());
+    (prepared.parameters.iter().map(|ty| description(*ty).0).collect(), columns)
+}
+
+impl Engine {
+    /// Opens a session that has been on another node. Its role has logged in long ago, so limits and rights to connect do not apply again.
+    pub fn resume<'a>(self: &'a Arc<Self>, options: SessionOptions, state: &'a [StateEntry]) -> BoxFuture<'a, Result<Session, SqlError>> {
+        async move {
+            let identity = state.iter().find(|(key, _)| key == IDENTITY);
+            let IdentityState { role, database, began } =
+                decoded(identity.ok_or_else(|| SqlError::new("08P01", "the session has no role"))?)?;
+            let catalog = self.newest_view().await?.catalog.clone();
+            let dropped = || SqlError::new("42704", format!("role with OID {role} was concurrently dropped"));
+            let user = catalog.access.roles.get(&role).ok_or_else(dropped)?.name.clone();
+            let database =
+                catalog.databases.get(&database).ok_or_else(|| SqlError::new("3D000", "the session's database has been dropped"))?;
+            let login = Some(Login::new(&user, &catalog.access));
+            let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
+            let mut session = Session::open(self.clone(), options)?;
+            state.iter().try_for_each(|entry| session.restore(entry))?;
+            session.apply_settings();
+            Ok(session)
+        }
+        .boxed()
+    }
+}
+
+impl Session {
+    fn restore(&mut self, entry: &StateEntry) -> Result<(), SqlError> {
+        let mobility = self.mobility.get_or_insert_default();
+        match (entry.0.as_str(), entry.0.strip_prefix(STATEMENT_KEY)) {
+            (IDENTITY, _) => mobility.has_told_identity = true,
+            (SETTINGS, _) => self.statement.settings.lock().adopt(mobility.settings.insert(decoded(entry)?))?,
+            (SEQUENCES, _) => {
+                mobility.sequences = decoded(entry)?;
+                self.statement.cell.own_sequences().lock().adopt(&mobility.sequences);
+            }
+            (_, Some(name)) => {
+                let state: StatementState = decoded(entry)?;
+                let listed = ListedStatement {
+                    text: Arc::<str>::from(state.shown.as_deref().unwrap_or(&state.text)).into(),
+                    parameters: state.parameters.iter().map(|oid| parameter_type(*oid).unwrap_or(WireType::Unknown)).collect(),
+                    is_by_sql: state.is_by_sql,
+                    made: state.made,
+                };
+                self.statement.cell.listed.statements.lock().extend((!name.is_empty()).then(|| (name.to_string(), listed)));
+                mobility.dormant.insert(name.to_string(), state);
+            }
+            (other, None) => return Err(SqlError::new("0A000", format!("this version of Quire cannot take over a session's {other}"))),
+        }
+        Ok(())
+    }
+
+    /// The session had a transaction block on a node that was lost. If the client does not know yet, its next statement tells it.
+    pub fn lose_block(&mut self, is_untold: bool) {
+        self.block = Block::Failed;
+        self.mobility.get_or_insert_default().is_lost = is_untold;
+    }
+
+    /// Whether the client has yet to hear that its transaction is lost. From now on it counts as told.
+    pub(super) fn take_loss(&mut self) -> bool {
+        self.mobility.as_mut().is_some_and(|mobility| std::mem::take(&mut mobility.is_lost))
+    }
+
+    /// What keeps the session on this node, beside a transaction.
+    pub fn pin(&self) -> Option<&'static str> {
+        let pins = [
+            (self.temp.schema.is_some(), "temporary objects"),
+            (self.advisory_locks.outlast_transaction(), "advisory locks"),
+            (self.statement.cell.inbox.listens(), "LISTEN"),
+            (self.statement.cursors.lock().values().any(|cursor| cursor.is_kept), "held cursors"),
+        ];
+        let pin = pins.into_iter().find_map(|(applies, pin)| applies.then_some(pin));
+        self.listed.pin(pin);
+        pin
+    }
+
+    /// The entries that have changed since the last call. Settings count only outside a transaction, which might roll them back.
+    pub fn take_state_changes(&mut self) -> Vec<StateEntry> {
+        let Some(mobility) = &mut self.mobility else { return vec![] };
+        let cell = &self.statement.cell;
+        if !std::mem::replace(&mut mobility.has_told_identity, true) {
+            let identity = IdentityState { role: cell.login().unwrap_or_default(), database: cell.database(), began: self.listed.began };
+            mobility.changes.push(encoded(IDENTITY, &identity));
+        }
+        if matches!(self.block, Block::None) && self.settings_before_block.is_none() {
+            let mut settings = self.statement.settings.lock();
+            settings.end_local();
+            if mobility.settings.as_ref().is_none_or(|told| !settings.is_in(told)) {
+                mobility.changes.push(encoded(SETTINGS, mobility.settings.insert(settings.state())));
+            }
+        }
+        let sequences = cell.own_sequences().lock().state();
+        if sequences != mobility.sequences {
+            mobility.changes.push(encoded(SEQUENCES, &sequences));
+            mobility.sequences = sequences;
+        }
+        std::mem::take(&mut mobility.changes)
+    }
+
+    /// Takes note of a new prepared statement. `sent` is the text and the oids of a Parse message.
+    pub(super) fn note_prepared(&mut self, name: &str, prepared: Option<&Prepared>, sent: Option<(String, Vec<u32>)>) {
+        let Some(mobility) = &mut self.mobility else { return };
+        let (source, is_by_sql) = (prepared.map_or("", |prepared| &prepared.statement.source), sent.is_none());
+        let (text, given) = sent.unwrap_or_else(|| (source.to_string(), vec![]));
+        let (parameters, columns) = prepared.map(oids).unwrap_or_default();
+        let shown = (source != text).then(|| source.to_string());
+        let state = StatementState { text, shown, is_by_sql, made: open_sessions::now(), given, parameters, columns };
+        mobility.dormant.remove(name);
+        mobility.changes.push(encoded(&format!("{STATEMENT_KEY}{name}"), &state));
+    }
+
+    /// Takes note of a prepared statement that is about to be closed, if there is one of that name.
+    pub(super) fn note_closed(&mut self, name: &str) {
+        if let Some(mobility) = &mut self.mobility
+            && (mobility.dormant.remove(name).is_some() || self.statements.contains_key(name))
+        {
+            mobility.changes.push((format!("{STATEMENT_KEY}{name}"), vec![]));
+        }
+    }
+
+    pub(super) fn dormant_names(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.mobility.as_ref().map(|mobility| mobility.dormant.keys()).unwrap_or_default()
+    }
+
+    /// Whether the prepared statement has to be [revived](Session::revive) before it is used.
+    pub fn is_dormant(&self, name: &str) -> bool {
+        self.mobility.as_ref().is_some_and(|mobility| mobility.dormant.contains_key(name))
+    }
+
+    /// Analyses a dormant statement. 0A000 if its result is no longer what the client was told.
+    pub fn revive<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<(), SqlError>> {
+        async move {
+            let Some(state) = self.mobility.as_ref().and_then(|mobility| mobility.dormant.get(name)).cloned() else { return Ok(()) };
+            let mut prepared = None;
+            if let Some((statement, mut given)) = self.statement_of(name, &state).await? {
+                let mut made = Box::pin(self.analyse(name, statement.clone(), &given)).await?;
+                if oids(&made).0 != state.parameters {
+                    // As in PostgreSQL, parameters keep their types when a table changes.
+                    given = state.parameters.iter().map(|oid| parameter_type(*oid)).collect();
+                    made = Box::pin(self.analyse(name, statement, &given)).await?;
+                }
+                if oids(&made).1 != state.columns && !state.is_by_sql {
+                    return Err(SqlError::new("0A000", CHANGED_RESULT));
+                }
+                prepared = Some(Arc::new(made));
+            }
+            self.mobility.iter_mut().for_each(|mobility| drop(mobility.dormant.remove(name)));
+            self.statements.insert(name.to_string(), prepared);
+            Ok(())
+        }
+        .boxed()
+    }
+
+    /// The statement and the types that were given for its parameters; `None` for an empty one.
+    async fn statement_of(&mut self, name: &str, state: &StatementState) -> Result<Option<(Parsed, Vec<Option<WireType>>)>, SqlError> {
+        let mut statements = self.parse(state.text.as_str().into()).await?;
+        if !state.is_by_sql {
+            return Ok(statements.pop().map(|statement| (statement, state.given.iter().map(|oid| parameter_type(*oid)).collect())));
+        }
+        let prepare = statements.into_iter().rev().find_map(|Parsed { command, source }| match command.sql()? {
+            Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
+                Some((Parsed { command: Command::Sql(statement.clone()), source }, data_types.clone()))
+            }
+            _ => None,
+        });
+        let (statement, types) = prepare.ok_or_else(|| SqlError::internal(format!("the text of \"{name}\" does not prepare it")))?;
+        self.enter_scope().await?;
+        Ok(Some((statement, self.statement.types_named(types)?.iter().map(wire_type).collect::<Result<_, _>>()?)))
+    }
+
+    /// The dormant statement that an EXECUTE names.
+    pub(super) fn dormant_in(&self, statement: &Statement) -> Option<String> {
+        match statement {
+            Statement::Execute { name: Some(name), .. } => split(name).ok().map(|(_, name)| name).filter(|name| self.is_dormant(name)),
+            Statement::Explain { statement, .. } => self.dormant_in(statement),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The engine among the other nodes: what it reports, what it answers, and how it leaves.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quire_client::{PeerLoad, Peers};
+
+use crate::planner::engine::Engine;
+use crate::transaction::cluster::Question;
+use crate::transaction::open_sessions::{self, State};
+use crate::transaction::statement_totals::Total;
+
+/// A statement that has run for less may be a health check. If it is none, it counts as work when it ends.
+const CHECK_MICROSECONDS_MAX: i64 = 1_000_000;
+
+impl Engine {
+    /// This node among the others.
+    pub fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
+
+    /// Reports to the leader of the log until the future is dropped.
+    pub fn keep_reporting(&self) -> BoxFuture<'_, ()> {
+        let inherit = |totals: &[u8]| match serde_json::from_slice::<Vec<Total>>(totals) {
+            Ok(totals) => self.open_sessions.statements.merge(totals),
+            Err(error) => tracing::warn!(%error, "the totals of a node that has stopped cannot be read"),
+        };
+        self.peers.keep_reporting(|| self.load(), inherit).boxed()
+    }
+
+    /// Takes the node off the list, and leaves the totals of its statements to another node.
+    pub fn leave(&self) -> BoxFuture<'_, ()> {
+        async move {
+            let totals = Some(self.open_sessions.statements.all()).filter(|totals| !totals.is_empty());
+            let totals = totals.map(|totals| serde_json::to_vec(&totals).expect("totals are plain data")).unwrap_or_default();
+            if let Err(error) = self.peers.leave(self.load(), totals.into()).await {
+                tracing::info!(%error, "storage was not told that this node stops");
+            }
+        }
+        .boxed()
+    }
+
+    /// Answers another node's question.
+    pub fn answer(&self, question: &[u8]) -> Result<Vec<u8>, String> {
+        let question = serde_json::from_slice(question).map_err(|error| format!("this version does not know the question: {error}"))?;
+        serde_json::to_vec(&self.open_sessions.answer(&question)).map_err(|error| error.to_string())
+    }
+
+    /// Carries out a client's cancel request, on whichever node has the session.
+    pub fn cancel_request(&self, pid: i32, secret: Vec<u8>) -> BoxFuture<'_, ()> {
+        async move {
+            let unreached = |reason: String| tracing::info!(pid, reason, "a cancel request has not reached a node");
+            self.open_sessions.ask_all(&Question::CancelRequest(pid, secret), unreached).await;
+        }
+        .boxed()
+    }
+
+    /// Carries out a cancel request if the session is on this node, and says whether it is.
+    pub fn cancel_here(&self, pid: i32, secret: &[u8]) -> bool {
+        self.open_sessions.find(pid).filter(|session| session.has_secret(secret)).inspect(|session| session.cancel()).is_some()
+    }
+
+    fn load(&self) -> PeerLoad {
+        let (sessions, counters, now) = (self.open_sessions.all(), &self.open_sessions.counters, open_sessions::now());
+        let is_busy = sessions.iter().filter(|session| !session.is_monitor).map(|session| session.doing()).any(|doing| match doing.state {
+            State::Idle => false,
+            State::Active => doing.transaction_began.is_some_and(|began| now - began > CHECK_MICROSECONDS_MAX),
+            State::IdleInTransaction | State::IdleInFailedTransaction => true,
+        });
+        let last_work = counters.last_work.load(Ordering::Relaxed).max(self.open_sessions.since);
+        let ((running, queued), cache) = (self.admission.counts(), self.source.cache());
+        let (pages, clients) = (cache.stats(), sessions.iter().filter(|session| !session.is_monitor));
+        PeerLoad {
+            sessions: clients.clone().count() as u64,
+            pinned: clients.filter(|session| session.pinned_by().is_some()).count() as u64,
+            running: running as u64,
+            queued: queued as u64,
+            memory_bytes: self.memory().reserved() as u64 + cache.memory_bytes(),
+            memory_limit_bytes: self.memory_limit_bytes,
+            idle_ms: if is_busy { 0 } else { u64::try_from(now - last_work).unwrap_or(0) / 1000 },
+            statements: counters.statements.load(Ordering::Relaxed),
+            errors: counters.errors.load(Ordering::Relaxed),
+            statement_us: counters.microseconds.load(Ordering::Relaxed),
+            pages_hit: pages.memory_hits + pages.disk_hits,
+            pages_read: pages.remote_reads,
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Admission: a few large queries run at once, and the others wait in the order in which they came.
+//!
+//! A query holds its place only while it computes. One that waits for a lock, sleeps, or waits for its client to fetch rows leaves the place
+//! to the next in the queue, and goes on beside that one later. So the queue closes no cycle of waits, with locks or through a client.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool};
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
+use tokio::sync::Notify;
+
+use crate::transaction::open_sessions::{OpenSession, Wait};
+
+/// A query whose rows nobody has fetched for so long leaves its place.
+const REST_MAX: Duration = Duration::from_secs(1);
+/// The same where the next query needs the memory that this one holds: a slow client gets more time to finish.
+const REST_WITH_MEMORY_MAX: Duration = Duration::from_secs(10);
+/// How often waiters look whether a query has begun to rest or to wait.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The queue of a node.
+pub(crate) struct Admission {
+    places: usize,
+    memory: Arc<dyn MemoryPool>,
+    queue: Mutex<Queue>,
+    changed: Notify,
+    /// Queries of any size that have begun, and those that have ended.
+    begun: AtomicU64,
+    ended: AtomicU64,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Arc<Applicant>>,
+    running: Vec<Arc<Applicant>>,
+}
+
+/// A query that waits or runs.
+struct Applicant {
+    session: Option<Arc<OpenSession>>,
+    /// No other large query computes beside it.
+    is_alone: bool,
+    /// Since when nobody has asked for its rows.
+    rests_since: Mutex<Option<Instant>>,
+}
+
+impl Applicant {
+    fn computes(&self, rest_max: Duration) -> bool {
+        let rests_since = *self.rests_since.lock();
+        match (self.session.as_ref().and_then(|session| session.wait()), rests_since) {
+            (Some(Wait::AdvisoryLock | Wait::Row | Wait::Table | Wait::Sleep | Wait::Admission), _) => false,
+            (_, Some(since)) => clock::since(since) < rest_max,
+            (wait, None) => wait != Some(Wait::Client),
+        }
+    }
+
+    fn shares_session(&self, other: &Applicant) -> bool {
+        self.session.as_ref().zip(other.session.as_ref()).is_some_and(|(own, other)| Arc::ptr_eq(own, other))
+    }
+}
+
+/// A place in the queue, and then among the running queries, until it is dropped.
+pub(crate) struct Ticket {
+    admission: Arc<Admission>,
+    applicant: Arc<Applicant>,
+}
+
+/// Counts a query of any size as running, until it is dropped.
+pub(crate) struct Presence {
+    admission: Arc<Admission>,
+    number: u64,
+    began_alone: bool,
+}
+
+impl Admission {
+    pub(crate) fn new(places: usize, memory: Arc<dyn MemoryPool>) -> Admission {
+        let queue = Queue::default();
+        queue.show();
+        Admission { places, memory, queue: Mutex::new(queue), changed: Notify::new(), begun: 0.into(), ended: 0.into() }
+    }
+
+    /// How many large queries have been admitted, and how many wait.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let queue = self.queue.lock();
+        (queue.running.len(), queue.waiting.len())
+    }
+
+    pub(crate) fn presence(self: &Arc<Self>) -> Presence {
+        let number = self.begun.fetch_add(1, Ordering::Relaxed);
+        Presence { admission: self.clone(), number, began_alone: self.ended.load(Ordering::Relaxed) >= number }
+    }
+
+    /// A place, if one is free and nobody waits.
+    pub(crate) fn try_admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>) -> Option<Ticket> {
+        Some(self.enqueue(session, false)).filter(Ticket::enter)
+    }
+
+    /// Waits for a place. A query that is to run alone has had its turn before, so it goes to the front.
+    pub(crate) async fn admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
+        let (ticket, began) = (self.enqueue(session.clone(), is_alone), clock::now());
+        let mut shown = None;
+        loop {
+            let changed = self.changed.notified();
+            if ticket.enter() {
+                break;
+            }
+            shown = shown.or_else(|| session.clone().map(|session| session.waits_for(Wait::Admission)));
+            let _unchanged = clock::timeout(LOOK_EVERY, changed).await;
+        }
+        let waited = clock::since(began);
+        metrics::histogram!("quire_sql_queue_seconds").record(waited.as_secs_f64());
+        session.iter().for_each(|session| session.costs.lock().queued += waited);
+        ticket
+    }
+
+    fn enqueue(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
+        let applicant = Arc::new(Applicant { session, is_alone, rests_since: Mutex::default() });
+        let mut queue = self.queue.lock();
+        let place = if is_alone { queue.waiting.iter().take_while(|other| other.is_alone).count() } else { queue.waiting.len() };
+        queue.waiting.insert(place, applicant.clone());
+        Ticket { admission: self.clone(), applicant }
+    }
+
+    /// Half of the memory that queries may have.
+    pub(crate) fn half_memory(&self) -> usize {
+        match self.memory.memory_limit() {
+            MemoryLimit::Finite(limit) => limit / 2,
+            MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
+        }
+    }
+}
+
+impl Queue {
+    fn show(&self) {
+        metrics::gauge!("quire_sql_queries_running").set(self.running.len() as f64);
+        metrics::gauge!("quire_sql_queries_queued").set(self.waiting.len() as f64);
+    }
+}
+
+impl Ticket {
+    /// Moves from the queue to the running queries, if it may.
+    fn enter(&self) -> bool {
+        let (admission, own) = (&self.admission, &self.applicant);
+        let needs_all = own.is_alone || admission.memory.reserved() > admission.half_memory();
+        let mut queue = admission.queue.lock();
+        let rest_max = if needs_all { REST_WITH_MEMORY_MAX } else { REST_MAX };
+        let computing: Vec<_> = queue.running.iter().filter(|other| other.computes(rest_max)).collect();
+        let has_room = computing.len() < if needs_all { 1 } else { admission.places } && !computing.iter().any(|other| other.is_alone);
+        let is_first = queue.waiting.front().is_some_and(|first| Arc::ptr_eq(first, own));
+        // A query within a query that has a place works on that place.
+        let enters = has_room && is_first || computing.iter().any(|other| other.shares_session(own));
+        if enters {
+            queue.waiting.retain(|other| !Arc::ptr_eq(other, own));
+            queue.running.push(own.clone());
+            self.note_rest(true);
+            admission.changed.notify_waiters();
+        }
+        queue.show();
+        enters
+    }
+
+    /// Says whether the query waits for somebody to ask for its next rows.
+    pub(crate) fn note_rest(&self, rests: bool) {
+        *self.applicant.rests_since.lock() = rests.then(clock::now);
+    }
+
+    /// Whether a large query of another session computes now.
+    pub(crate) fn has_company(&self) -> bool {
+        let is_other = |other: &Arc<Applicant>| !Arc::ptr_eq(other, &self.applicant) && !other.shares_session(&self.applicant);
+        self.admission.queue.lock().running.iter().any(|other| is_other(other) && other.computes(REST_MAX))
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let mut queue = self.admission.queue.lock();
+        queue.waiting.retain(|other| !Arc::ptr_eq(other, &self.applicant));
+        queue.running.retain(|other| !Arc::ptr_eq(other, &self.applicant));
+        queue.show();
+        self.admission.changed.notify_waiters();
+    }
+}
+
+impl Presence {
+    /// Whether another query has run at any time beside this one.
+    pub(crate) fn had_company(&self) -> bool {
+        !self.began_alone || self.admission.begun.load(Ordering::Relaxed) != self.number + 1
+    }
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        self.admission.ended.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer};
+
+    use super::*;
+
+    fn queue_of(places: usize) -> Arc<Admission> {
+        Arc::new(Admission::new(places, Arc::new(GreedyMemoryPool::new(1000))))
+    }
+
+    #[test]
+    fn queries_enter_in_order_and_one_that_is_to_run_alone_comes_first() {
+        let admission = queue_of(2);
+        let [first, second, third] = [(); 3].map(|()| admission.enqueue(None, false));
+        assert_eq!([second.enter(), first.enter(), second.enter(), third.enter()], [false, true, true, false]);
+        let alone = admission.enqueue(None, true);
+        drop(first);
+        assert_eq!([third.enter(), alone.enter()], [false, false]);
+        drop(second);
+        assert_eq!([alone.enter(), third.enter()], [true, false]);
+        drop(alone);
+        assert!(third.enter());
+        assert_eq!(admission.counts(), (1, 0));
+    }
+
+    #[test]
+    fn a_query_at_rest_leaves_its_place_unless_memory_is_short() {
+        let admission = queue_of(1);
+        let resting = admission.try_admit(None).expect("the place is free");
+        assert!(admission.try_admit(None).is_none());
+        *resting.applicant.rests_since.lock() = clock::now().checked_sub(2 * REST_MAX);
+        assert!(admission.try_admit(None).is_some());
+        let held = MemoryConsumer::new("sort").register(&admission.memory);
+        held.grow(600);
+        assert!(admission.try_admit(None).is_none());
+    }
+}

@@ -1,0 +1,151 @@
+//! What compute nodes and proxies ask each other about sessions and statements, and what they answer.
+//!
+//! Questions and answers travel as JSON between versions of Quire: a new field needs a default, and a new question may get an error.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use quire_client::Peer;
+use quire_types::{DatabaseId, RoleId};
+use serde::{Deserialize, Serialize};
+
+use crate::base::options::Encryption;
+use crate::transaction::open_sessions::{OpenSession, OpenSessions};
+use crate::transaction::profiles::Profile;
+use crate::transaction::scope::ScopeCell;
+use crate::transaction::statement_totals::Total;
+
+/// The asking node has checked the rights of the role that asks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// All sessions, or the one with this pid.
+    Sessions(Option<i32>),
+    /// `pg_cancel_backend`.
+    Cancel(i32),
+    /// `pg_terminate_backend`.
+    Terminate(i32),
+    /// A client's cancel request: a pid and its secret.
+    CancelRequest(i32, Vec<u8>),
+    Totals,
+    /// `pg_stat_statements_reset`.
+    ResetTotals(Option<DatabaseId>, Option<RoleId>, Option<i64>),
+    Profiles,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Answer {
+    pub(crate) sessions: Vec<SeenSession>,
+    pub(crate) totals: Vec<Total>,
+    pub(crate) profiles: Vec<Profile>,
+}
+
+/// A session at one moment. Times are microseconds since 1970.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SeenSession {
+    pub(crate) pid: i32,
+    pub(crate) node: String,
+    pub(crate) group: String,
+    pub(crate) user: String,
+    pub(crate) database: String,
+    pub(crate) application: String,
+    pub(crate) client: Option<SocketAddr>,
+    pub(crate) encryption: Option<Encryption>,
+    pub(crate) proxy: Option<String>,
+    pub(crate) pinned_by: Option<String>,
+    pub(crate) began: i64,
+    pub(crate) transaction_began: Option<i64>,
+    pub(crate) statement_began: Option<i64>,
+    pub(crate) state: String,
+    pub(crate) state_since: i64,
+    /// `wait_event_type` and `wait_event`.
+    pub(crate) wait: Option<(String, String)>,
+    pub(crate) text: String,
+}
+
+impl SeenSession {
+    fn of(session: &OpenSession, node: &str) -> SeenSession {
+        let doing = session.doing();
+        SeenSession {
+            pid: session.pid,
+            node: node.to_string(),
+            group: session.group.clone(),
+            user: session.user.clone(),
+            database: session.database.clone(),
+            application: session.application(),
+            client: session.client,
+            encryption: session.encryption.clone(),
+            proxy: session.proxy.clone(),
+            pinned_by: session.pinned_by().map(str::to_string),
+            began: session.began,
+            transaction_began: doing.transaction_began,
+            statement_began: doing.statement_began,
+            state: doing.state.name().to_string(),
+            state_since: doing.since,
+            wait: session.wait().map(|wait| wait.names()).map(|(kind, event)| (kind.to_string(), event.to_string())),
+            text: doing.text().to_string(),
+        }
+    }
+}
+
+impl OpenSessions {
+    /// This node's answer.
+    pub(crate) fn answer(&self, question: &Question) -> Answer {
+        let mut answer = Answer::default();
+        match question {
+            Question::Sessions(pid) => {
+                let sessions = pid.map_or_else(|| self.all(), |pid| self.find(pid).into_iter().collect());
+                answer.sessions =
+                    sessions.iter().filter(|session| !session.is_monitor).map(|session| SeenSession::of(session, &self.node)).collect();
+            }
+            Question::Cancel(pid) => self.find(*pid).iter().for_each(|session| session.cancel()),
+            Question::Terminate(pid) => self.find(*pid).iter().for_each(|session| session.end()),
+            Question::CancelRequest(pid, secret) => {
+                self.find(*pid).iter().filter(|session| session.has_secret(secret)).for_each(|session| session.cancel());
+            }
+            Question::Totals => answer.totals = self.statements.all(),
+            Question::ResetTotals(database, role, shape) => self.statements.reset(*database, *role, *shape),
+            Question::Profiles => answer.profiles = self.profiles.all(),
+        }
+        answer
+    }
+
+    /// The answers of all nodes as one. `warn` gets a sentence for each node that does not answer.
+    pub(crate) async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> Answer {
+        let mut all = self.answer(question);
+        let Some(peers) = &self.peers else { return all };
+        let (own, nodes) = (peers.own().id, peers.all().await);
+        let asked = Bytes::from(serde_json::to_vec(question).expect("a question is plain data"));
+        let others: Vec<Peer> = nodes.iter().filter(|peer| peer.id != own).cloned().collect();
+        let mut asks = vec![];
+        for peer in &others {
+            asks.push(Box::pin(peers.ask(peer, asked.clone())));
+        }
+        for (peer, answer) in others.iter().zip(join_all(asks).await) {
+            match answer.and_then(|answer| serde_json::from_slice::<Answer>(&answer).map_err(|error| error.to_string())) {
+                Ok(answer) => {
+                    all.sessions.extend(answer.sessions);
+                    all.totals.extend(answer.totals);
+                    all.profiles.extend(answer.profiles);
+                }
+                // It has stopped since its last report.
+                Err(_) if peer.is_draining => {}
+                Err(reason) => warn(format!("node \"{}\" does not answer: {reason}", peer.name)),
+            }
+        }
+        // A session that is moving is on two nodes for a moment.
+        all.sessions.sort_by_key(|session| session.state_since);
+        all.sessions = all.sessions.into_iter().map(|session| (session.pid, session)).collect::<BTreeMap<_, _>>().into_values().collect();
+        all
+    }
+}
+
+impl ScopeCell {
+    /// The answers of all nodes. The client gets a warning for each node that does not answer.
+    pub(crate) async fn ask_all(&self, question: Question) -> Answer {
+        Box::pin(self.open_sessions().ask_all(&question, |warning| self.settings().lock().warn(warning))).await
+    }
+}

@@ -1,0 +1,100 @@
+//! The plans of a node's latest slow queries, with what each operator did: `quire_profiles`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use datafusion::physical_plan::ExecutionPlan;
+use parking_lot::Mutex;
+use quire_types::{DatabaseId, RoleId};
+use serde::{Deserialize, Serialize};
+
+use crate::table::scan_exec::ScanExec;
+
+/// A query that takes less is not worth the microseconds that its profile takes.
+pub(crate) const SLOW_MILLISECONDS: f64 = 100.0;
+const PROFILES_MAX: usize = 100;
+/// Operators of a profile: more than a person reads. Parsers of JSON take about 128 levels, and an operator is two.
+const OPERATORS_MAX: usize = 500;
+const DEPTH_MAX: usize = 60;
+
+#[derive(Default)]
+pub(crate) struct Profiles(Mutex<VecDeque<Profile>>);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Profile {
+    pub(crate) id: i64,
+    pub(crate) node: String,
+    pub(crate) pid: i32,
+    pub(crate) database: DatabaseId,
+    pub(crate) role: RoleId,
+    pub(crate) shape_id: i64,
+    /// Without its constants.
+    pub(crate) text: String,
+    /// Microseconds since 1970.
+    pub(crate) ended: i64,
+    pub(crate) milliseconds: f64,
+    pub(crate) queued_milliseconds: f64,
+    pub(crate) rows: u64,
+    /// Known of large queries only.
+    pub(crate) peak_bytes: Option<u64>,
+    pub(crate) spilled_bytes: u64,
+    pub(crate) bytes_memory: u64,
+    pub(crate) bytes_disk: u64,
+    pub(crate) bytes_remote: u64,
+    /// An [`Operator`] as JSON.
+    pub(crate) plan: String,
+}
+
+#[derive(Serialize)]
+struct Operator {
+    name: String,
+    table: Option<String>,
+    rows: Option<usize>,
+    /// Of all its partitions together, without the time of its inputs.
+    ms: f64,
+    spilled_bytes: usize,
+    inputs: Vec<Operator>,
+}
+
+impl Operator {
+    fn of(plan: &Arc<dyn ExecutionPlan>, depth: usize, left: &mut usize) -> Operator {
+        let (metrics, mut inputs) = (plan.metrics().unwrap_or_default(), vec![]);
+        for input in plan.children() {
+            if depth < DEPTH_MAX && *left > 0 {
+                *left -= 1;
+                inputs.push(Operator::of(input, depth + 1, left));
+            }
+        }
+        let count = |name| Some(metrics.sum_by_name(name)?.as_usize());
+        Operator {
+            name: plan.name().trim_end_matches("Exec").to_string(),
+            table: plan.downcast_ref::<ScanExec>().map(|scan| scan.table_name().to_string()),
+            rows: metrics.output_rows().or_else(|| Some(count("rows_scanned")?.saturating_sub(count("rows_filtered")?))),
+            ms: metrics.elapsed_compute().unwrap_or(0) as f64 / 1e6,
+            spilled_bytes: metrics.spilled_bytes().unwrap_or(0),
+            inputs,
+        }
+    }
+
+    fn all_spilled_bytes(&self) -> u64 {
+        self.spilled_bytes as u64 + self.inputs.iter().map(Operator::all_spilled_bytes).sum::<u64>()
+    }
+}
+
+impl Profiles {
+    /// Adds a profile, with an id and with the plan that has run.
+    pub(crate) fn add(&self, profile: Profile, plan: &Arc<dyn ExecutionPlan>) {
+        let root = Operator::of(plan, 0, &mut { OPERATORS_MAX });
+        let plan = serde_json::to_string(&root).expect("an operator is plain data");
+        // JavaScript counts exactly up to 2 to the 53rd.
+        let id = quire_kit::random::below(1 << 53) as i64;
+        let mut profiles = self.0.lock();
+        profiles.truncate(PROFILES_MAX - 1);
+        profiles.push_front(Profile { id, plan, spilled_bytes: root.all_spilled_bytes(), ..profile });
+    }
+
+    pub(crate) fn all(&self) -> Vec<Profile> {
+        self.0.lock().iter().cloned().collect()
+    }
+}

@@ -1,0 +1,218 @@
+//! The list of compute nodes and proxies, and the last hour of their load. Both are in the leader's memory only: nodes report twice a
+//! second, so a new leader soon has the list again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
+use quire_link::Caller;
+use quire_proto::v1;
+use tokio::sync::Notify;
+use tonic::{Request, Response, Status};
+
+use super::propose_status;
+use crate::replica::Replica;
+
+/// A report waits so long for a change of the list. Clients look for another leader after 700 ms.
+const WAIT: Duration = Duration::from_millis(500);
+/// A node that is silent for so long is gone: it has lost its locks a second earlier.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// After so long without any report the silence may be the leader's own.
+const GAP_MAX: Duration = Duration::from_secs(2);
+/// Every node gets the whole list twice a second.
+const NODES_MAX: usize = 1024;
+/// Of the texts of one node: a host name has at most 253 bytes.
+const TEXT_BYTES_MAX: usize = 1024;
+/// Totals that wait for a compute node. Those of one node are at most some 20 MiB, and usually a thousandth of that.
+const TOTALS_BYTES_MAX: usize = 64 << 20;
+const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+const HISTORY: Duration = Duration::from_secs(3600);
+/// An hour of 64 groups.
+const SAMPLES_MAX: usize = 64 * 720;
+
+pub(crate) struct DirectoryService {
+    replica: Arc<Replica>,
+    directory: Mutex<Directory>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Directory {
+    nodes: BTreeMap<u64, (v1::Peer, Instant)>,
+    /// The first and the last of the reports that have come without a gap.
+    heard: Option<(Instant, Instant)>,
+    totals: VecDeque<Bytes>,
+    /// By group: when it last had a node, and what its nodes have counted since the last sample.
+    groups: BTreeMap<String, (Instant, v1::PeerLoad)>,
+    sampled: Option<Instant>,
+    samples: VecDeque<v1::LoadSample>,
+}
+
+impl DirectoryService {
+    pub(crate) fn new(replica: Arc<Replica>) -> DirectoryService {
+        DirectoryService { replica, directory: Mutex::default(), changed: Notify::new() }
+    }
+}
+
+#[tonic::async_trait]
+impl v1::directory_server::Directory for DirectoryService {
+    async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
+        self.replica.check_leads().map_err(propose_status)?;
+        let from = request.extensions().get::<Caller>().and_then(Caller::address);
+        let v1::ReportRequest { node, known, has_left, totals } = request.into_inner();
+        let node = node.map(|node| checked(node, from)).transpose()?;
+        let inherits = node.as_ref().is_some_and(|node| !node.group.is_empty() && !node.is_draining && !has_left);
+        let changed = self.changed.notified();
+        let digest = {
+            let (mut directory, now) = (self.directory.lock(), clock::now());
+            let before = directory.digest();
+            directory.hear(now);
+            node.map(|node| directory.note(node, has_left, now)).transpose()?;
+            directory.keep_totals(totals);
+            directory.sample(now, clock::wall());
+            if directory.digest() != before {
+                self.changed.notify_waiters();
+            }
+            directory.digest()
+        };
+        if known == Some(digest) {
+            let _unchanged = clock::timeout(WAIT, changed).await;
+        }
+        let mut directory = self.directory.lock();
+        Ok(Response::new(v1::ReportReply {
+            nodes: directory.nodes.values().map(|(node, _)| node.clone()).collect(),
+            digest: directory.digest(),
+            is_complete: directory.is_complete(),
+            totals: if inherits { directory.totals.drain(..).collect() } else { vec![] },
+        }))
+    }
+
+    async fn history(&self, _: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryReply>, Status> {
+        self.replica.check_leads().map_err(propose_status)?;
+        Ok(Response::new(v1::HistoryReply { samples: self.directory.lock().samples.iter().cloned().collect() }))
+    }
+}
+
+/// The node with its whole address.
+fn checked(mut node: v1::Peer, from: Option<SocketAddr>) -> Result<v1::Peer, Status> {
+    if [&node.name, &node.group, &node.address, &node.token, &node.version].iter().map(|text| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
+        return Err(Status::invalid_argument(format!("the name, group and address of a node have at most {TEXT_BYTES_MAX} bytes")));
+    }
+    if let Some(port) = node.address.strip_prefix(':') {
+        let (Some(from), Ok(port)) = (from, port.parse()) else { return Err(Status::invalid_argument("the node has no address")) };
+        node.address = SocketAddr::new(from.ip().to_canonical(), port).to_string();
+    }
+    Ok(node)
+}
+
+impl Directory {
+    /// A report has come: forgets the nodes that have been silent while others were heard.
+    fn hear(&mut self, now: Instant) {
+        let since = self.heard.filter(|(_, last)| now - *last <= GAP_MAX).map_or(now, |(since, _)| since);
+        self.heard = Some((since, now));
+        self.nodes.retain(|_, (_, seen)| now - *seen <= SILENCE_MAX);
+    }
+
+    fn is_complete(&self) -> bool {
+        self.heard.is_some_and(|(since, last)| last - since > SILENCE_MAX)
+    }
+
+    fn digest(&self) -> u64 {
+        let add = |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ u64::from(node.is_draining);
+        self.nodes.values().fold(0, add)
+    }
+
+    fn note(&mut self, node: v1::Peer, has_left: bool, now: Instant) -> Result<(), Status> {
+        let before = self.nodes.remove(&node.id);
+        if self.nodes.len() >= NODES_MAX {
+            return Err(Status::invalid_argument(format!("a cluster has at most {NODES_MAX} compute nodes and proxies")));
+        }
+        if !node.group.is_empty() && (self.groups.len() < NODES_MAX || self.groups.contains_key(&node.group)) {
+            let (seen, sum) = self.groups.entry(node.group.clone()).or_insert((now, v1::PeerLoad::default()));
+            *seen = now;
+            if let (Some(load), Some(earlier)) = (&node.load, before.and_then(|(node, _)| node.load)) {
+                let add = |sum: &mut u64, now: u64, earlier: u64| *sum = sum.saturating_add(now.saturating_sub(earlier));
+                add(&mut sum.statements, load.statements, earlier.statements);
+                add(&mut sum.errors, load.errors, earlier.errors);
+                add(&mut sum.statement_us, load.statement_us, earlier.statement_us);
+                add(&mut sum.pages_hit, load.pages_hit, earlier.pages_hit);
+                add(&mut sum.pages_read, load.pages_read, earlier.pages_read);
+            }
+        }
+        if !has_left {
+            // A node that stopped without a word is replaced at once by the next one on its port.
+            self.nodes.retain(|_, (other, _)| other.address != node.address);
+            self.nodes.insert(node.id, (node, now));
+        }
+        Ok(())
+    }
+
+    fn keep_totals(&mut self, totals: Bytes) {
+        self.totals.extend(Some(totals).filter(|totals| !totals.is_empty()));
+        while self.totals.len() > NODES_MAX || self.totals.iter().map(Bytes::len).sum::<usize>() > TOTALS_BYTES_MAX {
+            self.totals.pop_front();
+        }
+    }
+
+    /// Adds a sample of each group, if one is due.
+    fn sample(&mut self, now: Instant, wall: Duration) {
+        let last = *self.sampled.get_or_insert(now);
+        if now - last < SAMPLE_EVERY {
+            return;
+        }
+        // In step, so that each sample counts the same time on average.
+        self.sampled = Some(if now - last < 2 * SAMPLE_EVERY { last + SAMPLE_EVERY } else { now });
+        self.groups.retain(|_, (seen, _)| now - *seen <= HISTORY);
+        let at_us = wall.as_micros() as i64;
+        for (group, (_, counted)) in &mut self.groups {
+            let (mut sum, mut nodes) = (std::mem::take(counted), 0);
+            for load in self.nodes.values().filter(|(node, _)| node.group == *group).filter_map(|(node, _)| node.load) {
+                nodes += 1;
+                sum.sessions = sum.sessions.saturating_add(load.sessions);
+                sum.running = sum.running.saturating_add(load.running);
+                sum.queued = sum.queued.saturating_add(load.queued);
+                sum.memory_bytes = sum.memory_bytes.saturating_add(load.memory_bytes);
+            }
+            self.samples.push_back(v1::LoadSample { at_us, group: group.clone(), nodes, load: Some(sum) });
+        }
+        let oldest = at_us - HISTORY.as_micros() as i64;
+        while self.samples.len() > SAMPLES_MAX || self.samples.front().is_some_and(|sample| sample.at_us < oldest) {
+            self.samples.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(directory: &mut Directory, id: u64, statements: u64, now: Instant) {
+        let load = Some(v1::PeerLoad { statements, sessions: 2, ..Default::default() });
+        let node = v1::Peer { id, group: "etl".into(), address: format!("host:{id}"), load, ..Default::default() };
+        directory.hear(now);
+        directory.note(node, false, now).expect("there is room");
+        directory.sample(now, HISTORY);
+    }
+
+    #[test]
+    fn a_silent_node_is_forgotten_but_the_leaders_own_silence_proves_nothing() {
+        let (mut directory, start) = (Directory::default(), clock::now());
+        report(&mut directory, 1, 0, start);
+        (0..=6).for_each(|second| report(&mut directory, 2, 0, start + Duration::from_secs(second)));
+        assert_eq!((directory.nodes.keys().collect::<Vec<_>>(), directory.is_complete()), (vec![&2], true));
+        report(&mut directory, 3, 0, start + Duration::from_secs(60));
+        assert!(!directory.is_complete());
+    }
+
+    #[test]
+    fn a_sample_counts_what_happened_since_the_last_one() {
+        let (mut directory, start) = (Directory::default(), clock::now());
+        (0..=10).for_each(|second| report(&mut directory, 1, 1000 + 10 * second, start + Duration::from_secs(second)));
+        let samples = directory.samples.iter().filter_map(|sample| Some((sample.nodes, sample.load?.sessions, sample.load?.statements)));
+        assert_eq!(samples.collect::<Vec<_>>(), [(1, 2, 50), (1, 2, 50)]);
+    }
+}

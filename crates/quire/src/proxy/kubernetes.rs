@@ -1,0 +1,58 @@
+//! Sets the replicas of a Deployment by its scale subresource, with the service account of the pod that the proxy runs in.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use quire_pg::Scale;
+use reqwest::{Certificate, Client, RequestBuilder, StatusCode};
+use serde_json::{Value, json};
+
+/// Where Kubernetes mounts a pod's credentials.
+const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct Deployments {
+    client: Client,
+    /// Of the namespace's deployments.
+    url: String,
+    by_group: HashMap<String, String>,
+}
+
+fn account_file(name: &str) -> anyhow::Result<String> {
+    let text = std::fs::read_to_string(format!("{ACCOUNT}/{name}"));
+    Ok(text.with_context(|| format!("--deployments needs a service account: cannot read {ACCOUNT}/{name}"))?.trim().to_string())
+}
+
+impl Deployments {
+    pub(super) fn of_pod(by_group: HashMap<String, String>) -> anyhow::Result<Deployments> {
+        let variable = |name| std::env::var(name).with_context(|| format!("--deployments works in a pod only: {name} is not set"));
+        let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
+        let url = format!("https://{host}:{port}/apis/apps/v1/namespaces/{}/deployments", account_file("namespace")?);
+        let mut client = Client::builder().tls_built_in_root_certs(false).no_proxy().timeout(TIMEOUT);
+        for authority in Certificate::from_pem_bundle(account_file("ca.crt")?.as_bytes())? {
+            client = client.add_root_certificate(authority);
+        }
+        Ok(Deployments { client: client.build()?, url, by_group })
+    }
+
+    /// A wake leaves a Deployment alone that has replicas: an autoscaler or another proxy has been first.
+    pub(super) async fn scale(self: Arc<Self>, group: String, to: Scale) -> anyhow::Result<()> {
+        let url = format!("{}/{}/scale", self.url, self.by_group.get(&group).context("the group has no deployment")?);
+        if to == Scale::Wake && send(self.client.get(&url)).await?["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas > 0) {
+            return Ok(());
+        }
+        let patch = json!({ "spec": { "replicas": u8::from(to == Scale::Wake) } });
+        send(self.client.patch(&url).header("content-type", "application/merge-patch+json").body(patch.to_string())).await.map(drop)
+    }
+}
+
+async fn send(request: RequestBuilder) -> anyhow::Result<Value> {
+    // The token is replaced while the pod runs.
+    let answer = request.bearer_auth(account_file("token")?).send().await?;
+    let (status, body) = (answer.status(), answer.text().await?);
+    ensure!(status == StatusCode::OK, "Kubernetes answers {status}: {body}");
+    Ok(serde_json::from_str(&body)?)
+}
