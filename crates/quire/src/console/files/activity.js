@@ -37,7 +37,8 @@ function drawStatus(session) {
 
 /** @param {Row} session */
 function drawNode({ node, proxy, pinned_by: pinnedBy }) {
-  return stacked(node ?? 'parked', proxy ? `by ${proxy}${pinnedBy ? `, pinned: ${pinnedBy}` : ''}` : pinnedBy)
+  if (proxy && node === proxy) return stacked(proxy, 'parked')
+  return stacked(node, proxy ? `by ${proxy}${pinnedBy ? `, pinned: ${pinnedBy}` : ''}` : pinnedBy)
 }
 
 /**

@@ -45,7 +45,7 @@ const COMPUTE = [
 ]
 
 /** @type {Column[]} */
-const PROXIES = [NAME, STATE, numbers('Sessions', 'sessions'), ...ORIGIN]
+const PROXIES = [NAME, STATE, numbers('Parked sessions', 'sessions'), ...ORIGIN]
 
 /** @type {Column[]} */
 const STORAGE = [
