@@ -48,11 +48,13 @@ def enter(shelf: Shelf) -> None:
 
 def test(quire: pathlib.Path, debian: pathlib.Path, out: pathlib.Path) -> None:
     out.mkdir(parents=True, exist_ok=True)
+    for earlier in out.glob("pod-*.log"):
+        earlier.unlink()
     control.start_control_plane(out)
     control.start_containerd(debian, out)
     images.load(quire, debian / "bin/busybox", control.STATE)
     control.start_node(out)
-    addons.start()
+    addons.start(out)
     release = Release(quire, out)
     try:
         for step in steps.ALL:
@@ -60,7 +62,7 @@ def test(quire: pathlib.Path, debian: pathlib.Path, out: pathlib.Path) -> None:
             result = step(release)
             print(f"{step.__name__:12} {time.monotonic() - started:4.0f} s  {result}", flush=True)
     finally:
-        release.save_state()
+        (out / "objects.log").write_text(control.kubectl("get", "all,pvc,events", "-o", "wide"))
 
 
 def main() -> int:

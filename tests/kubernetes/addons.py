@@ -1,48 +1,60 @@
-"""Stand-ins for what a cluster has beside Kubernetes: its DNS, and an adapter that shows the autoscaler the pods' gauges."""
+"""Stand-ins for what a cluster has beside Kubernetes: its DNS, an adapter that shows the autoscaler the pods' gauges, a store of logs."""
 
+import contextlib
 import datetime
+import functools
 import http.server
 import json
+import pathlib
 import re
 import socket
 import socketserver
 import ssl
 import struct
 import threading
+import time
 import urllib.parse
 import urllib.request
-from typing import Any
+from typing import Any, ClassVar
 
-from .commands import certificate
+from .commands import POLL_SECONDS, certificate
 from .control import API, API_CERTIFICATE, NODE_ADDRESS, STATE, TOKEN, create
 
 METRICS_API = "custom.metrics.k8s.io/v1beta2"
 METRICS_PORT = 6444
+# Longer than any run.
+WATCH_SECONDS = 86400
 DNS_HEADER_BYTES = 12
 DNS_TYPE_A = 1
 DNS_FOUND, DNS_NO_SUCH_NAME = 0x8580, 0x8583
 
 
-def items(path: str) -> list[Any]:
-    """A list of the API server. kubectl would take too long to start for each question."""
-    request = urllib.request.Request(API + path, headers={"Authorization": f"Bearer {TOKEN}"})
-    with urllib.request.urlopen(request, context=ssl.create_default_context(cafile=API_CERTIFICATE)) as reply:
-        return json.load(reply)["items"]
+@functools.cache
+def api_tls() -> ssl.SSLContext:
+    return ssl.create_default_context(cafile=API_CERTIFICATE)
 
 
-def address_of(name: str) -> str | None:
-    """Knows the names of a headless service's pods, which are all that the chart uses."""
-    if not (parts := re.fullmatch(r"([^.]+)\.([^.]+)\.([^.]+)\.svc\.cluster\.local", name)):
-        return None
-    host, service, namespace = parts.groups()
-    for piece in items(f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name={service}"):
-        for endpoint in piece["endpoints"] or []:
-            if endpoint.get("hostname") == host and endpoint["conditions"]["ready"]:
-                return endpoint["addresses"][0]
-    return None
+def ask(path: str) -> Any:
+    """The open reply of the API server. kubectl would take too long to start for each question."""
+    return urllib.request.urlopen(urllib.request.Request(API + path, headers={"Authorization": f"Bearer {TOKEN}"}), context=api_tls())
+
+
+def follow_names(addresses: dict[str, str]) -> None:
+    """Keeps the names of a headless service's pods, which are all that the chart uses."""
+    with ask(f"/apis/discovery.k8s.io/v1/endpointslices?watch=true&timeoutSeconds={WATCH_SECONDS}") as changes:
+        for change in changes:
+            piece = json.loads(change)["object"]
+            domain = f".{piece['metadata']['labels']['kubernetes.io/service-name']}.{piece['metadata']['namespace']}.svc.cluster.local"
+            ready = [each for each in piece["endpoints"] or [] if "hostname" in each and each["conditions"]["ready"]]
+            current = {each["hostname"] + domain: each["addresses"][0] for each in ready}
+            addresses.update(current)
+            for name in [name for name in addresses if name.endswith(domain) and name not in current]:
+                del addresses[name]
 
 
 class Dns(socketserver.DatagramRequestHandler):
+    addresses: ClassVar[dict[str, str]] = {}
+
     def handle(self) -> None:
         header = self.rfile.read(DNS_HEADER_BYTES)
         labels = []
@@ -50,7 +62,7 @@ class Dns(socketserver.DatagramRequestHandler):
             labels.append(self.rfile.read(length).decode())
         record_type, _ = struct.unpack("!HH", self.rfile.read(4))
         question = self.packet[DNS_HEADER_BYTES : self.rfile.tell()]
-        address = address_of(".".join(labels))
+        address = self.addresses.get(".".join(labels))
         answer = b""
         if address and record_type == DNS_TYPE_A:
             # The question's name, type A, class IN, no time to live, four bytes.
@@ -72,6 +84,11 @@ def gauge(pod: Any, metric: str) -> int | None:
 
 
 class Metrics(http.server.BaseHTTPRequestHandler):
+    def handle(self) -> None:
+        # On a busy machine the API server gives up waiting, and asks again.
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+            super().handle()
+
     def do_GET(self) -> None:
         url = urllib.parse.urlsplit(urllib.parse.unquote(self.path))
         if url.path == f"/apis/{METRICS_API}":
@@ -79,6 +96,8 @@ class Metrics(http.server.BaseHTTPRequestHandler):
             self.reply({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": METRICS_API, "resources": [resource]})
         elif asked := re.fullmatch(rf"/apis/{METRICS_API}/namespaces/([^/]+)/pods/\*/(\w+)", url.path):
             namespace, metric = asked.groups()
+            with ask(f"/api/v1/namespaces/{namespace}/pods?{url.query}") as reply:
+                pods = json.load(reply)["items"]
             values = [
                 {
                     "describedObject": {"kind": "Pod", "apiVersion": "v1", "namespace": namespace, "name": pod["metadata"]["name"]},
@@ -86,7 +105,7 @@ class Metrics(http.server.BaseHTTPRequestHandler):
                     "timestamp": datetime.datetime.now(datetime.UTC).isoformat(),
                     "value": str(value),
                 }
-                for pod in items(f"/api/v1/namespaces/{namespace}/pods?{url.query}")
+                for pod in pods
                 if (value := gauge(pod, metric)) is not None
             ]
             self.reply({"kind": "MetricValueList", "apiVersion": METRICS_API, "metadata": {}, "items": values})
@@ -103,14 +122,28 @@ class Metrics(http.server.BaseHTTPRequestHandler):
         """The autoscaler asks every few seconds."""
 
 
-def start() -> None:
-    dns = socketserver.ThreadingUDPServer((NODE_ADDRESS, 53), Dns)
+def keep_logs(folder: pathlib.Path) -> None:
+    """Copies the logs of containers as they grow, since the kubelet removes them with their pod."""
+    copies = {}
+    while True:
+        with contextlib.suppress(FileNotFoundError):
+            for log in pathlib.Path("/var/log/pods").glob("*/*/*.log"):
+                if log not in copies:
+                    _, pod, uid = log.parts[-3].split("_")
+                    copies[log] = (log.open("rb"), (folder / f"pod-{pod}-{uid[:4]}-{log.name}").open("wb", buffering=0))
+        for source, copy in copies.values():
+            copy.write(source.read())
+        time.sleep(POLL_SECONDS)
+
+
+def start(logs: pathlib.Path) -> None:
+    dns = socketserver.UDPServer((NODE_ADDRESS, 53), Dns)
     metrics = http.server.ThreadingHTTPServer(("127.0.0.1", METRICS_PORT), Metrics)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*certificate(STATE / "metrics", "DNS:localhost"))
     metrics.socket = tls.wrap_socket(metrics.socket, server_side=True)
-    for server in (dns, metrics):
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    for work in (dns.serve_forever, metrics.serve_forever, lambda: follow_names(Dns.addresses), lambda: keep_logs(logs)):
+        threading.Thread(target=work, daemon=True).start()
 
     create("Service", "metrics", {"type": "ExternalName", "externalName": "localhost"})
     group, version = METRICS_API.split("/")

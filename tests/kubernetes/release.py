@@ -47,7 +47,7 @@ class Release:
 
         address = kubectl("get", "service", "quire", "-o", "jsonpath={.spec.clusterIP}")
         os.environ.update(PGHOST="quire", PGHOSTADDR=address, PGUSER="quire", PGDATABASE="quire", PGPASSWORD=self.password)
-        os.environ.update(PGSSLMODE="verify-full", PGSSLROOTCERT=str(crt))
+        os.environ.update(PGSSLMODE="verify-full", PGSSLROOTCERT=str(crt), PGCONNECT_TIMEOUT="30")
 
     def add_storage_volumes(self, prefix: str) -> None:
         for number in range(3):
@@ -71,13 +71,6 @@ class Release:
         load = Load(start(log, "pgbench", "--no-vacuum", "--time=3600", *options), log)
         yield load
         load.finish()
-
-    def save_state(self) -> None:
-        """Keeps what a failure needs to be understood. The kubelet has removed the logs of pods that are gone."""
-        (self.out / "objects.log").write_text(kubectl("get", "all,pvc,events", "-o", "wide"))
-        for log in pathlib.Path("/var/log/pods").glob("*/*/*.log"):
-            with contextlib.suppress(FileNotFoundError):
-                (self.out / f"pod-{log.parts[-3].split('_')[1]}-{log.name}").write_bytes(log.read_bytes())
 
 
 class Load:

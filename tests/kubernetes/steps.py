@@ -1,6 +1,8 @@
 """What an operator does, in order, and what must hold. Each step returns a line about what it saw."""
 
+import json
 import os
+import signal
 import subprocess
 import time
 
@@ -11,6 +13,8 @@ from .commands import PATIENCE_SECONDS, run, wait_until
 from .control import kubectl, write
 from .release import NAMESPACE, ROOT, Release
 
+# The service sends half of them to the proxy that does not have the session.
+CANCELS = 8
 LINEITEMS = "600572"
 COUNT = "SELECT count(*) FROM lineitem"
 LARGE_QUERY = "SELECT count(DISTINCT l_comment) FROM lineitem"
@@ -61,6 +65,26 @@ def groups(release: Release) -> str:
     node = release.sql(f"SELECT node FROM quire_sessions, ({COUNT}) c WHERE pid = pg_backend_pid()", "options='-c quire.group=etl'")
     expect(f"{node} is of the group etl", node.startswith("quire-compute-etl-"), True)
     return f"a client of the group etl runs on {node}"
+
+
+def cancel(release: Release) -> str:
+    sleepers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    for _ in range(CANCELS):
+        with subprocess.Popen(["psql", "-Xc", "SELECT pg_sleep(30)"], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as psql:
+            wait_until("the statement runs", lambda: release.sql(sleepers) == "1")
+            psql.send_signal(signal.SIGINT)
+            _, errors = psql.communicate()
+        expect(f"the statement is cancelled ({errors})", "due to user request" in errors, True)
+    return f"{CANCELS} of {CANCELS} requests reached their statement, through whichever proxy"
+
+
+def console(release: Release) -> str:
+    address = release.pods("proxy")[0]["status"]["podIP"]
+    login = json.dumps({"user": "quire", "password": release.password, "database": "quire"})
+    verified = ["--cacert", os.environ["PGSSLROOTCERT"], "--resolve", f"quire:8080:{address}"]
+    answer = run("curl", "-sS", *verified, "--json", "@-", "https://quire:8080/console/api/login", stdin=login)
+    expect(f"the login gives a token ({answer})", "token" in json.loads(answer), True)
+    return "a login over HTTPS succeeds"
 
 
 def scale_up(release: Release) -> str:
@@ -125,4 +149,4 @@ def restore(release: Release) -> str:
     return "the manual's commands brought the database back on empty volumes"
 
 
-ALL = [install, tpch, groups, scale_up, zero, upgrade, restore]
+ALL = [install, tpch, groups, cancel, console, scale_up, zero, upgrade, restore]
