@@ -70,7 +70,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice console tests ## all checks: what CI runs
+test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice elastic-slice console tests ## all checks: what CI runs
 
 check: test ## the same
 

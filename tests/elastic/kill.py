@@ -8,7 +8,7 @@ from collections import Counter
 import psycopg
 from contention.load import Connection, Failed, row, summary
 
-from .stage import NODES, Stage, name
+from .stage import NODES, Stage, name, wait_until
 from .traffic import Repeated, node_of, repeated, seconds_until_even
 
 WRITERS = 6
@@ -18,6 +18,7 @@ UNKNOWN = "08007"
 # How often the table may have a row, by what its client was told.
 COPIES = {"acknowledged": (1,), ROLLED_BACK: (0,), UNKNOWN: (0, 1)}
 INSERT = "INSERT INTO written VALUES (%s, %s)"
+LISTED = "SELECT count(*) FROM quire_nodes WHERE kind = 'compute'"
 
 
 class Session:
@@ -126,6 +127,8 @@ def kill(stage: Stage) -> str:
                 session.connection.execute("SELECT count(*) FROM written WHERE false", prepare=False)
 
         for turn in range(stage.args.rounds):
+            # While a killed node is listed, sessions try to move to it, and others take their places.
+            wait_until("the killed node is no longer listed", lambda: row(observer, LISTED) == (len(NODES),))
             seconds_until_even(stage, observer, len(sessions) + 1, use_all)
             node = kill_one(stage, turn, sessions[:WRITERS], sessions[WRITERS:])
             check_rows(observer, sessions)

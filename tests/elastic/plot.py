@@ -10,7 +10,7 @@ from tpch.page import ROW, WIDTH, LogAxis, esc, head, legend, svg
 
 from .stage import NODES, name
 
-LEFT, RIGHT, TOP = 44.0, 8.0, 8.0
+LEFT, RIGHT, TOP = 52.0, 8.0, 8.0
 TICK_SECONDS = 10
 STYLE = """<style>
 h2 { margin: 1.1em 0 .1em } .legend { margin: 0; font-size: .85rem } .event { stroke: var(--faint); stroke-dasharray: 2 4 }
