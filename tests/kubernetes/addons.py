@@ -22,8 +22,7 @@ from .control import API, API_CERTIFICATE, NODE_ADDRESS, STATE, TOKEN, create
 
 METRICS_API = "custom.metrics.k8s.io/v1beta2"
 METRICS_PORT = 6444
-# Longer than any run.
-WATCH_SECONDS = 86400
+SERVICE = "kubernetes.io/service-name"
 DNS_HEADER_BYTES = 12
 DNS_TYPE_A = 1
 DNS_FOUND, DNS_NO_SUCH_NAME = 0x8580, 0x8583
@@ -39,17 +38,17 @@ def ask(path: str) -> Any:
     return urllib.request.urlopen(urllib.request.Request(API + path, headers={"Authorization": f"Bearer {TOKEN}"}), context=api_tls())
 
 
-def follow_names(addresses: dict[str, str]) -> None:
-    """Keeps the names of a headless service's pods, which are all that the chart uses."""
-    with ask(f"/apis/discovery.k8s.io/v1/endpointslices?watch=true&timeoutSeconds={WATCH_SECONDS}") as changes:
-        for change in changes:
-            piece = json.loads(change)["object"]
-            domain = f".{piece['metadata']['labels']['kubernetes.io/service-name']}.{piece['metadata']['namespace']}.svc.cluster.local"
-            ready = [each for each in piece["endpoints"] or [] if "hostname" in each and each["conditions"]["ready"]]
-            current = {each["hostname"] + domain: each["addresses"][0] for each in ready}
-            addresses.update(current)
-            for name in [name for name in addresses if name.endswith(domain) and name not in current]:
-                del addresses[name]
+def follow_names() -> None:
+    """Tells `Dns` the names of headless services' pods, which are all that the chart uses. Nodes do not wait long for an answer."""
+    while True:
+        with contextlib.suppress(OSError), ask("/apis/discovery.k8s.io/v1/endpointslices?resourceVersion=0") as reply:
+            Dns.addresses = {
+                f"{pod['hostname']}.{piece['metadata']['labels'][SERVICE]}.{piece['metadata']['namespace']}.svc.cluster.local": pod["addresses"][0]
+                for piece in json.load(reply)["items"]
+                for pod in piece["endpoints"] or []
+                if "hostname" in pod and pod["conditions"]["ready"]
+            }
+        time.sleep(POLL_SECONDS)
 
 
 class Dns(socketserver.DatagramRequestHandler):
@@ -142,7 +141,7 @@ def start(logs: pathlib.Path) -> None:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*certificate(STATE / "metrics", "DNS:localhost"))
     metrics.socket = tls.wrap_socket(metrics.socket, server_side=True)
-    for work in (dns.serve_forever, metrics.serve_forever, lambda: follow_names(Dns.addresses), lambda: keep_logs(logs)):
+    for work in (dns.serve_forever, metrics.serve_forever, follow_names, lambda: keep_logs(logs)):
         threading.Thread(target=work, daemon=True).start()
 
     create("Service", "metrics", {"type": "ExternalName", "externalName": "localhost"})
