@@ -128,18 +128,27 @@ async fn more_tickets(observer: &Client) -> Result<()> {
     tokio::time::timeout(PATIENCE, polling).await.context("transactions do not commit")?
 }
 
-/// Eight clients draw tickets on three nodes. In the middle the leader may be killed.
-async fn draw(cluster: ClusterBuilder, kills_leader: bool) -> Result<Drawn> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    None,
+    Stopped,
+    Killed,
+}
+
+/// Eight clients draw tickets on three nodes. In the middle the leader may meet a fault.
+async fn draw(cluster: ClusterBuilder, fault: Fault) -> Result<Drawn> {
     let mut cluster = cluster.start().await?;
-    let expected: &[&str] = if kills_leader { &["58030", "08007"] } else { &[] };
+    let expected: &[&str] = if fault == Fault::Killed { &["58030", "08007"] } else { &[] };
     let clients = Clients { addresses: cluster.addresses(), count: 8, seed: 7, isolation: "READ COMMITTED", expected };
     workload::make_tickets(&clients.addresses[0]).await?;
     let (observer, stop) = (cluster.connect(0).await?, Stop::default());
     let conduct = async {
         more_tickets(&observer).await?;
-        if kills_leader {
-            let (leader, _) = cluster.leader_and_follower().await?;
-            cluster.storage(leader).kill9()?;
+        let (leader, _) = cluster.leader_and_follower().await?;
+        match fault {
+            Fault::None => {}
+            Fault::Stopped => cluster.storage(leader).stop().await?,
+            Fault::Killed => cluster.storage(leader).kill9()?,
         }
         more_tickets(&observer).await?;
         stop.store(true, Ordering::Relaxed);
@@ -152,19 +161,26 @@ async fn draw(cluster: ClusterBuilder, kills_leader: bool) -> Result<Drawn> {
 
 #[tokio::test]
 async fn without_a_fault_nobody_gets_a_serialization_failure() -> Result<()> {
-    let drawn = draw(three_nodes(), false).await?;
+    let drawn = draw(three_nodes(), Fault::None).await?;
     ensure!(!drawn.errors.contains_key("40001"), "{drawn:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn locks_forgotten_at_random_give_errors_and_no_anomaly() -> Result<()> {
-    let drawn = draw(three_nodes().storage_flag("--forget-locks", "20"), false).await?;
+    let drawn = draw(three_nodes().storage_flag("--forget-locks", "20"), Fault::None).await?;
     ensure!(drawn.errors.contains_key("40001"), "no lock was missed: {drawn:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_change_of_leader_under_load_gives_no_anomaly() -> Result<()> {
-    draw(three_nodes().allow_log("\"level\":\"WARN\""), true).await.map(drop)
+    draw(three_nodes().allow_log("\"level\":\"WARN\""), Fault::Killed).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_leader_that_stops_lets_transactions_end_first() -> Result<()> {
+    let drawn = draw(three_nodes().allow_log("\"level\":\"WARN\""), Fault::Stopped).await?;
+    ensure!(!drawn.errors.contains_key("40001"), "{drawn:?}");
+    Ok(())
 }

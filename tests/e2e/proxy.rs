@@ -1,5 +1,7 @@
 //! Sessions through `quire proxy` while compute nodes come and go. `make elastic` does the same under load.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use futures::{SinkExt, TryStreamExt};
 use quire_tests::{Cluster, connect, connect_with, lines, program, sqlstate, until_lines};
@@ -7,6 +9,7 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::node_certificates::{certificates, cluster_with};
 use crate::peers::{named, pid_of, refusal, stopped_by};
+use crate::raw::{Raw, fatal, query, values};
 
 const OWN_NODE: &str = "SELECT node FROM quire_sessions WHERE pid = pg_backend_pid()";
 
@@ -65,12 +68,12 @@ async fn a_session_keeps_its_state_when_its_node_stops_or_dies() -> Result<()> {
 #[tokio::test]
 async fn a_lost_node_fails_its_transactions_and_no_write_is_repeated() -> Result<()> {
     let (mut cluster, client) = behind_a_proxy().await?;
-    client.batch_execute("BEGIN; INSERT INTO t VALUES (1)").await?;
+    client.batch_execute("BEGIN; SET app.tenant = 'kept'; COMMIT AND CHAIN; SET app.tenant = 'lost'; INSERT INTO t VALUES (1)").await?;
     let node = node_of(&client).await?;
     cluster.compute(node).kill9()?;
     ensure!(sqlstate(&client, "INSERT INTO t VALUES (2)").await? == "40001");
     ensure!(sqlstate(&client, "INSERT INTO t VALUES (3)").await? == "25P02");
-    client.batch_execute("ROLLBACK; INSERT INTO t VALUES (4)").await?;
+    ensure!(lines(&client, "ROLLBACK; INSERT INTO t VALUES (4); SHOW app.tenant").await? == ["kept"]);
     cluster.compute(node).restart().await?;
 
     let (watcher, pid) = (cluster.connect(node).await?, pid_of(&client).await?);
@@ -81,6 +84,41 @@ async fn a_lost_node_fails_its_transactions_and_no_write_is_repeated() -> Result
     let (code, ()) = tokio::try_join!(sqlstate(&client, "INSERT INTO t VALUES (5); COMMIT; SELECT pg_sleep(1000)"), kill)?;
     ensure!(code == "08007", "{code}");
     ensure!(lines(&client, "SELECT a FROM t ORDER BY a").await? == ["4", "5"]);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_client_that_is_always_ahead_of_the_answers_moves_too() -> Result<()> {
+    let mut cluster = named(2).compute_flag("--drain-timeout", "10m").proxies(1).start().await?;
+    let mut raw = Raw::open_at(&cluster.proxy_address(0)).await?;
+    raw.write(&query(OWN_NODE).repeat(3)).await?;
+    let mut next_node = async || {
+        raw.write(&query(OWN_NODE)).await?;
+        let answer = raw.until(b'Z').await?;
+        Ok::<_, anyhow::Error>(values(&answer.iter().find(|message| message.0 == b'D').context("no row")?.1)?.concat())
+    };
+    let first = next_node().await?;
+    cluster.compute(usize::from(first == "c2")).drain()?;
+    let moved = async {
+        while next_node().await? == first {}
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(Duration::from_secs(60), moved).await.context("the session does not move")??;
+    ensure!(cluster.compute(usize::from(first == "c2")).ended().await? == Some(0));
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_terminated_session_is_not_opened_again() -> Result<()> {
+    let (mut cluster, watcher) = behind_a_proxy().await?;
+    let mut raw = Raw::open_at(&cluster.proxy_address(0)).await?;
+    // The client does not read, so the node cannot say that it ends the session on purpose.
+    raw.write(&query("SELECT repeat('x', 1000) FROM generate_series(1, 1000000)")).await?;
+    raw.until(b'D').await?;
+    ensure!(
+        lines(&watcher, "SELECT pg_terminate_backend(pid, 20000) FROM pg_stat_activity WHERE query LIKE 'SELECT repeat%'").await? == ["t"]
+    );
+    tokio::time::timeout(Duration::from_secs(60), raw.rest()).await.context("the connection does not end")??;
     cluster.stop().await
 }
 
@@ -144,6 +182,13 @@ async fn copy_and_long_messages_pass_in_both_directions() -> Result<()> {
     ensure!(sink.as_mut().finish().await? == 300_000);
     let copied: Vec<_> = client.copy_out("COPY (SELECT a FROM t ORDER BY a) TO STDOUT").await?.try_collect().await?;
     ensure!(copied.concat() == rows.as_bytes());
+    // The error comes while the proxy is in the middle of the message.
+    let mut sink = Box::pin(client.copy_in("COPY t FROM STDIN").await?);
+    sink.send(bytes::Bytes::from("no number\n".repeat(10_000))).await?;
+    for _ in 0..20 {
+        sink.send(bytes::Bytes::from(rows.clone())).await?;
+    }
+    ensure!(sink.as_mut().finish().await.is_err_and(|error| error.code().is_some_and(|code| code.code() == "22P02")));
     let long = "x".repeat(5 << 20);
     ensure!(client.query_one("SELECT $1::text", &[&long]).await?.get::<_, String>(0) == long);
     cluster.stop().await
@@ -184,6 +229,10 @@ async fn a_statement_fails_when_no_node_comes_and_its_session_stays() -> Result<
     let client = connect(&cluster.proxy_address(0)).await?;
     cluster.compute(0).stop().await?;
     ensure!(sqlstate(&client, "CREATE TABLE t (a int)").await? == "57P03");
+    // What is sent behind a BEGIN that fails must not run outside its transaction.
+    let mut raw = Raw::open_at(&cluster.proxy_address(0)).await?;
+    raw.write(&[query("BEGIN"), query("CREATE TABLE t (a int)")].concat()).await?;
+    ensure!(fatal(&raw.rest().await?) == "57P03");
     cluster.compute(0).restart().await?;
     client.batch_execute("CREATE TABLE t (a int)").await?;
     cluster.stop().await

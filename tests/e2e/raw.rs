@@ -18,7 +18,11 @@ impl Raw {
     }
 
     pub(crate) async fn open(quire: &Quire) -> Result<Raw> {
-        let mut raw = Raw::dial(quire).await?;
+        Raw::open_at(quire.address()).await
+    }
+
+    pub(crate) async fn open_at(address: &str) -> Result<Raw> {
+        let mut raw = Raw { stream: TcpStream::connect(address).await? };
         raw.write(&startup(196_608, &["user", "quire", "database", "quire"])).await?;
         let greeting = raw.until(b'Z').await?;
         ensure!(greeting[0] == (b'R', vec![0; 4]), "authentication is not needed here");

@@ -117,24 +117,22 @@ def upgrade(release: Release) -> str:
         return {pod["spec"]["containers"][0]["image"] for pod in release.pods(component)}
 
     run("pgbench", "--initialize", "--scale=2")
-    # A new storage leader knows no locks, so writers of one row may get 40001 while storage restarts. These clients rarely share a row.
-    apart = "--builtin=simple-update"
     with (
-        release.pgbench("open", apart, "--client=4", "--rate=30", "--protocol=prepared") as staying,
-        release.pgbench("new", apart, "--rate=2", "--connect") as connecting,
+        release.pgbench("open", "--client=4", "--rate=40", "--protocol=prepared") as staying,
+        release.pgbench("new", "--rate=2", "--connect") as connecting,
     ):
         release.helm("upgrade", f"storage.image={images.QUIRE_NEXT}")
         expect("images of storage", images_of("storage"), {images.QUIRE_NEXT})
-        with release.pgbench("tpc-b", "--client=4", "--rate=30", "--protocol=prepared") as contending:
-            release.helm("upgrade", f"image={images.QUIRE_NEXT}")
-            wait_until("the old compute pods are gone", lambda: images_of("compute") == {images.QUIRE_NEXT})
+        # Harder than the manual's second step: storage restarts again, together with compute and proxies.
+        release.helm("upgrade", f"image={images.QUIRE_NEXT}", "storage.podAnnotations.restart=again")
+        wait_until("the old compute pods are gone", lambda: images_of("compute") == {images.QUIRE_NEXT})
         expect("images of the proxies, while the old ones linger", images_of("proxy"), {images.QUIRE, images.QUIRE_NEXT})
-    transactions = staying.transactions + connecting.transactions + contending.transactions
+    transactions = staying.transactions + connecting.transactions
     expect("rows of pgbench_history", release.sql("SELECT count(*) FROM pgbench_history"), str(transactions))
     wait_until("the old proxies have left with their clients", lambda: images_of("proxy") == {images.QUIRE_NEXT})
     restarts = kubectl("get", "pods", "-o", "jsonpath={..restartCount}")
     expect("restarts of containers", set(restarts.split()), {"0"})
-    return f"every pod was replaced under {transactions} transactions, and none failed"
+    return f"every pod was replaced under {transactions} transactions of TPC-B, and none failed"
 
 
 def restore(release: Release) -> str:

@@ -138,7 +138,7 @@ impl Peers {
 
     /// Reports until the future is dropped. `inherit` takes the totals of nodes that have stopped.
     pub async fn keep_reporting(&self, load: impl Fn() -> PeerLoad, inherit: impl Fn(&[u8])) {
-        let mut known = None;
+        let (mut known, mut is_refused) = (None, false);
         loop {
             let load = load();
             self.own.lock().load = load;
@@ -149,7 +149,7 @@ impl Peers {
             };
             match reply {
                 Ok(reply) => {
-                    known = Some(reply.digest);
+                    (known, is_refused) = (Some(reply.digest), false);
                     reply.totals.iter().for_each(|totals| inherit(totals));
                     let nodes = self.merged(reply);
                     self.channels.lock().retain(|id, _| nodes.iter().any(|node| node.id == *id));
@@ -157,7 +157,7 @@ impl Peers {
                     self.has_reported.trigger();
                 }
                 Err(ClientError::Refused { reason }) => {
-                    if !self.has_reported.is_triggered() {
+                    if !std::mem::replace(&mut is_refused, true) {
                         tracing::info!(reason, "storage does not list this node: it works alone until storage does");
                     }
                     self.has_reported.trigger();

@@ -182,6 +182,12 @@ impl Access {
         }
     }
 
+    /// Changes with a role's password, wherever that is set.
+    pub(crate) fn password_key(&self, role: &str, login: &Login) -> Option<Vec<u8>> {
+        let (verifier, is_mock) = self.verifier(role, login);
+        (!is_mock).then(|| verifier.stored_key.to_vec())
+    }
+
     /// What a role's password is checked by, and whether that is made up because the role has none.
     fn verifier(&self, role: &str, login: &Login) -> (Arc<Verifier>, bool) {
         let file = self.password.as_ref().map(WatchedFiles::current);

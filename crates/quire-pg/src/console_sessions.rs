@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use bytes::{Buf, BufMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_kit::clock;
 use quire_sql::{DEFAULT_GROUP, Login, SessionOptions, SqlError};
 use serde::Serialize;
 
@@ -38,7 +37,7 @@ pub struct Visitor {
     user: String,
     database: String,
     /// The login is void once the name means another role, or the role has another password.
-    credentials: (Option<u32>, Option<String>),
+    credentials: (Option<u32>, Option<Vec<u8>>),
 }
 
 /// What a query string gave.
@@ -93,11 +92,11 @@ impl From<Refusal> for Failure {
     }
 }
 
-fn credentials(login: &Login) -> (Option<u32>, Option<String>) {
-    (login.role_id(), login.password(clock::wall().as_micros() as i64).map(str::to_string))
-}
-
 impl Server {
+    fn credentials(&self, user: &str, login: &Login) -> (Option<u32>, Option<Vec<u8>>) {
+        (login.role_id(), self.0.access.password_key(user, login))
+    }
+
     /// Checks a password. `may_trust`: a role that needs no password on the Postgres port needs none here either.
     pub fn log_in(
         &self,
@@ -110,7 +109,7 @@ impl Server {
             let (from, to) = (browser.from.ip().to_canonical(), browser.to.ip().to_canonical());
             let caller = Caller { role: &user, groups: login.groups(), database: &database, from, to, is_encrypted: browser.is_encrypted };
             self.0.access.admit_with_password(caller, &login, password, may_trust).await?;
-            let visitor = Visitor { user, database, credentials: credentials(&login) };
+            let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
             // The role may not exist, or may not connect to the database.
             self.run(&visitor, browser, "", None).await.map(|_| visitor)
         }
@@ -149,7 +148,7 @@ impl Server {
     async fn open(&self, visitor: &Visitor, browser: Browser, is_monitor: bool) -> Result<Upstream, Failure> {
         let door = &self.0;
         let login = door.engine.login(&visitor.user).await?;
-        if credentials(&login) != visitor.credentials {
+        if self.credentials(&visitor.user, &login) != visitor.credentials {
             return Err(SqlError::new("28000", "the role has changed since the login").into());
         }
         let mut parameters = vec![("application_name", "Quire console"), ("client_encoding", "UTF8")];

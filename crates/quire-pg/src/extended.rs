@@ -14,6 +14,7 @@ use pgwire::messages::response::EmptyQueryResponse;
 use quire_kit::clock;
 use quire_sql::{
     CHANGED_RESULT, OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus, WireType,
+    lost_transaction,
 };
 use quire_types::SqlType;
 
@@ -77,7 +78,8 @@ impl Connection {
     pub(crate) fn reject(&mut self, error: &SqlError) {
         self.session.fail();
         self.extended.close_portals();
-        self.send_error(error);
+        let lost = self.session.take_loss().then(lost_transaction);
+        self.send_error(lost.as_ref().unwrap_or(error));
         self.skipping = true;
     }
 

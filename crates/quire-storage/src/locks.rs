@@ -127,6 +127,11 @@ struct Owner {
     has_lost_locks: bool,
 }
 
+/// Every statement takes such a lock, and a transaction that loses one misses nothing unless a definition changes.
+pub(crate) fn is_weak_table_lock(name: LockName, mode: LockMode) -> bool {
+    matches!(name, LockName::Table(_)) && mode.is_weak()
+}
+
 impl LockTable {
     /// What has happened since the last call.
     pub(crate) fn take_events(&mut self) -> Vec<Event> {
@@ -151,6 +156,17 @@ impl LockTable {
 
     pub(crate) fn waits(&self, owner: OwnerId) -> bool {
         self.owners.get(&owner).is_some_and(|owner| owner.waits_for.is_some())
+    }
+
+    /// Whether a transaction holds more than weak locks on tables.
+    pub(crate) fn is_writer(&self, id: OwnerId) -> bool {
+        id.number != 0
+            && self.owners.get(&id).is_some_and(|owner| owner.holds.iter().any(|(_, name, mode)| !is_weak_table_lock(*name, *mode)))
+    }
+
+    /// Whether any transaction does.
+    pub(crate) fn has_writers(&self) -> bool {
+        self.owners.keys().any(|owner| self.is_writer(*owner))
     }
 
     /// Asks for a lock. A wait that the owner has not given up ends first.

@@ -173,6 +173,7 @@ impl StorageNode {
             space: space.clone(),
         };
         let locks = LockService::new(replica.clone(), options.forget_locks_percent);
+        let shutdown = locks.delayed_for_transactions(shutdown);
         let changes = Changes::new(replica.clone(), reach.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(

@@ -142,7 +142,7 @@ mod tests {
     fn the_file_gives_what_the_command_line_leaves_out() {
         let file = "storage = [\"a:1\", \"b:2\"]\ncache-memory = \"1GiB\"\nmax_connections = 7";
         let args = compute(&["compute", "--cache-memory", "2GiB"], file);
-        assert_eq!(args.storage, ["a:1", "b:2"]);
+        assert_eq!(args.member.storage, ["a:1", "b:2"]);
         assert_eq!(args.memory.cache_memory.map(|size| size.as_u64()), Some(2 << 30), "the command line goes first");
         assert_eq!(args.memory.max_connections, 7);
     }

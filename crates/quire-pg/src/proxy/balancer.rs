@@ -13,6 +13,8 @@ use tokio::sync::watch;
 
 /// A node that could not be reached or was full gets no session by a move for so long.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
+/// A new leader has heard of all nodes after 5 s. Until then its list may lack a node that drains, which still has transactions.
+const DRAINING_KEPT_FOR: Duration = Duration::from_secs(6);
 /// Names of groups that are remembered after their last node has gone.
 const GROUPS_MAX: usize = 1024;
 
@@ -32,6 +34,7 @@ struct Node {
     peer: Peer,
     seats: usize,
     gone: Shutdown,
+    listed: Instant,
     avoided_until: Option<Instant>,
 }
 
@@ -90,15 +93,17 @@ impl Balancer {
     /// Takes the newest list of nodes.
     pub(super) fn update(&self, peers: &[Peer]) {
         let mut state = self.state.lock();
-        state.nodes.extract_if(.., |node| peers.iter().all(|peer| peer.id != node.peer.id)).for_each(|node| node.gone.trigger());
+        let is_kept = |node: &Node| node.peer.is_draining && node.seats > 0 && clock::since(node.listed) < DRAINING_KEPT_FOR;
+        let is_gone = |node: &mut Node| peers.iter().all(|peer| peer.id != node.peer.id) && !is_kept(node);
+        state.nodes.extract_if(.., is_gone).for_each(|node| node.gone.trigger());
         let mut has_new = false;
         for peer in peers.iter().filter(|peer| !peer.group.is_empty()) {
             if let Some(node) = state.node(peer.id) {
-                node.peer = peer.clone();
+                (node.peer, node.listed) = (peer.clone(), clock::now());
                 continue;
             }
             has_new = true;
-            state.nodes.push(Node { peer: peer.clone(), seats: 0, gone: Shutdown::new(), avoided_until: None });
+            state.nodes.push(Node { peer: peer.clone(), seats: 0, gone: Shutdown::new(), listed: clock::now(), avoided_until: None });
             if state.groups.len() < GROUPS_MAX {
                 state.groups.insert(peer.group.clone());
             }
@@ -186,6 +191,9 @@ mod tests {
         balancer.update(&[peer(1, true), peer(2, false), peer(3, false)]);
         assert_eq!(rebalance(&mut seats), [0, 6, 6]);
         balancer.update(&[peer(2, true)]);
+        // As from a new leader, which has not heard of the node yet.
+        balancer.update(&[]);
+        assert!(seats.iter().all(|seat| seat.gone.is_triggered() == (seat.peer.id == 3)));
         assert!(seats.iter_mut().all(|seat| if seat.peer.id == 2 {
             matches!(seat.advice(), Advice::Park)
         } else {

@@ -10,14 +10,14 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_kit::{clock, task};
-use quire_sql::SqlError;
+use quire_kit::{Shutdown, clock, task};
+use quire_sql::{SqlError, terminated};
 
 use crate::frame::HEADER_BYTES;
 use crate::proxy::Proxy;
 use crate::proxy::balancer::Advice;
 use crate::proxy::pipe::{Pipe, header};
-use crate::proxy::requests::{HEAD_BYTES, Next, Requests, next_request, unknown_outcome};
+use crate::proxy::requests::{HEAD_BYTES, Next, Requests, is_one_request, next_request, unknown_outcome};
 use crate::proxy::upstream::{Refusal, State, Upstream, error_message};
 use crate::relayed::{ANSWERED, CONTROL, ENDED, Hello, PIN, STATE, is_counted, state_entry};
 use crate::serve::{Door, FAREWELL};
@@ -46,6 +46,8 @@ struct Relay<'a> {
     should_look: bool,
     /// The requests under way have been sent to a second node.
     has_repeated: bool,
+    /// Triggered by `pg_terminate_backend`. The node ends the session, unless the session is just leaving that node.
+    terminate: Shutdown,
 }
 
 /// A session's stay on one node.
@@ -58,6 +60,8 @@ struct Stay {
     /// The client has got a part of an answer.
     is_answering: bool,
     is_copying_in: bool,
+    /// The node has got the beginning of the client's current message, and so gets its rest.
+    takes_rest: bool,
     /// The node ends the session on purpose.
     is_ended: bool,
     /// Of a parked session: bytes of the client's input that the proxy's own engine may have.
@@ -100,8 +104,10 @@ impl Drop for Counted {
 pub(crate) async fn run(door: &Arc<Door>, proxy: &Proxy, client: Pipe, hello: Hello) {
     metrics::gauge!("quire_proxy_sessions").increment(1);
     let _counted = Counted;
-    let (state, status) = (State::new(), None);
-    let mut relay = Relay { door, proxy, hello, client, state, status, is_skipping: false, should_look: false, has_repeated: false };
+    let listed = door.engine.relayed_session(hello.pid);
+    let (state, status, terminate) = (State::new(), None, listed.terminate.clone());
+    let mut relay =
+        Relay { door, proxy, hello, client, state, status, is_skipping: false, should_look: false, has_repeated: false, terminate };
     let Err(End(last)) = tokio::select! {
         ended = Box::pin(relay.serve()) => ended,
         () = door.stop.abandon.triggered() => Err(shutting_down().into()),
@@ -115,7 +121,17 @@ pub(crate) async fn run(door: &Arc<Door>, proxy: &Proxy, client: Pipe, hello: He
 impl Stay {
     fn new(upstream: Upstream) -> Stay {
         let (requests, pin) = (Requests::default(), None);
-        Stay { upstream, requests, answered: 0, pin, is_answering: false, is_copying_in: false, is_ended: false, allowance: 0 }
+        Stay {
+            upstream,
+            requests,
+            answered: 0,
+            pin,
+            is_answering: false,
+            is_copying_in: false,
+            takes_rest: false,
+            is_ended: false,
+            allowance: 0,
+        }
     }
 
     fn is_parked(&self) -> bool {
@@ -134,16 +150,17 @@ impl Stay {
 impl Relay<'_> {
     async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
         self.proxy.check_group(&self.hello.group)?;
-        let (mut changes, drain) = (self.proxy.balancer.changes(), self.door.stop.drain.clone());
+        let (mut changes, drain, terminate) = (self.proxy.balancer.changes(), self.door.stop.drain.clone(), self.terminate.clone());
         let mut stay = self.open_anywhere().await?;
         loop {
-            let (gone, is_draining) = (stay.gone(), drain.is_triggered());
-            self.should_look |= is_draining;
+            let (gone, is_draining, is_terminated) = (stay.gone(), drain.is_triggered(), terminate.is_triggered());
+            self.should_look |= is_draining || is_terminated;
             let event = tokio::select! {
                 biased;
                 event = poll_fn(|context| self.poll_pass(&mut stay, context)) => event,
                 () = gone => Event::NodeGone,
                 () = drain.triggered(), if !is_draining => continue,
+                () = terminate.triggered(), if !is_terminated => continue,
                 _ = changes.changed() => {
                     self.should_look = true;
                     continue;
@@ -156,6 +173,7 @@ impl Relay<'_> {
                     return Err(End(None));
                 }
                 Event::InvalidLength => return Err(SqlError::new("08P01", "invalid message length").into()),
+                Event::AtRest | Event::NeedsCompute if terminate.is_triggered() => return Err(terminated().into()),
                 Event::AtRest if is_draining => return Err(shutting_down().into()),
                 Event::AtRest => self.rebalance(stay).await,
                 Event::NeedsCompute => self.wake(stay).await?,
@@ -194,13 +212,15 @@ impl Relay<'_> {
         let woken = tokio::select! {
             woken = self.proxy.wake(self.door, &self.hello, &self.state) => woken?,
             () = self.door.engine.cancellation(self.hello.pid) => Err(SqlError::cancelled()),
+            () = self.terminate.triggered() => return Err(terminated().into()),
         };
         let error = match woken {
             Ok(upstream) => return Ok(Stay::new(upstream)),
             Err(error) => error,
         };
-        // The refused request might be the end of the block, so nobody knows what the client takes its status for.
-        if self.status != Some(IDLE) {
+        // The refused request might end a block, or begin the one that the requests behind it are meant for.
+        let has_sent_more = poll_fn(|context| Poll::Ready(self.client.poll_fill(context).is_ready())).await;
+        if self.status != Some(IDLE) || has_sent_more || !is_one_request(&self.client.input) {
             return Err(error.into());
         }
         self.client.output.extend_from_slice(&error_message(&error, "ERROR"));
@@ -219,6 +239,9 @@ impl Relay<'_> {
         // In the middle of a message nothing more can be said.
         if lost.is_ended || lost.upstream.pipe.rest > 0 {
             return Err(End(None));
+        }
+        if self.terminate.is_triggered() {
+            return Err(if lost.requests.are_answered() { terminated() } else { unknown_outcome() }.into());
         }
         metrics::counter!("quire_proxy_lost_sessions_total").increment(1);
         lost.upstream.seat.iter().for_each(|seat| seat.avoid_node());
@@ -297,7 +320,8 @@ impl Relay<'_> {
                     Poll::Pending => {}
                 }
             }
-            if !has_read && !(was_full && self.client.output.len() < BUFFERED_MAX) {
+            let has_made_room = was_full && self.client.output.len() < BUFFERED_MAX;
+            if !has_read && !has_made_room {
                 return Poll::Pending;
             }
         }
@@ -305,9 +329,8 @@ impl Relay<'_> {
 
     fn pass_requests(&mut self, stay: &mut Stay) -> Option<Event> {
         loop {
-            // A long message of which the node has not got the beginning is dropped.
-            let goes_on = !self.is_skipping && (!stay.requests.are_answered() || stay.is_copying_in);
-            self.client.pass_rest(goes_on.then_some(&mut stay.upstream.pipe.output));
+            self.client.pass_rest(stay.takes_rest.then_some(&mut stay.upstream.pipe.output));
+            stay.takes_rest &= self.client.rest > 0;
             let (kind, length) = header(&self.client.input).filter(|_| self.client.rest == 0)?;
             if length == 0 {
                 return Some(Event::InvalidLength);
@@ -331,6 +354,15 @@ impl Relay<'_> {
                 }
                 continue;
             }
+            // A client that sends ahead of the answers would never be at rest.
+            if self.should_look
+                && self.status == Some(IDLE)
+                && is_counted(kind)
+                && !stay.is_copying_in
+                && stay.requests.await_whole_answer()
+            {
+                return None;
+            }
             if stay.is_parked() && stay.allowance == 0 {
                 let status = self.status.filter(|_| stay.requests.are_answered())?;
                 match next_request(&self.client.input, &self.state) {
@@ -343,6 +375,7 @@ impl Relay<'_> {
             stay.upstream.pipe.output.extend_from_slice(self.client.input.get(..head)?);
             let head = self.client.input.split_to(head).freeze();
             (self.client.rest, stay.allowance) = (length - head.len(), stay.allowance.saturating_sub(length));
+            stay.takes_rest = true;
             if is_counted(kind) {
                 stay.requests.note(head);
             }

@@ -60,6 +60,11 @@ impl Requests {
         self.sent == self.answered
     }
 
+    /// Whether requests are under way, and the node has all that it needs to answer them.
+    pub(super) fn await_whole_answer(&self) -> bool {
+        self.kept.back().is_some_and(|head| ends_request(head[0]))
+    }
+
     /// The messages that are not answered, one after the other.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.kept.iter().flatten().copied().collect()
@@ -81,7 +86,7 @@ impl Requests {
                     StatementKind::Work => may_commit |= !is_in_block,
                 }
             }
-            loss.is_unfinished = !matches!(head[0], b'Q' | b'S' | b'F');
+            loss.is_unfinished = !ends_request(head[0]);
             if !loss.is_unfinished || place + 1 == self.kept.len() {
                 loss.errors.push((if std::mem::take(&mut may_commit) { unknown_outcome() } else { lost_transaction() }, is_in_block));
             }
@@ -90,6 +95,21 @@ impl Requests {
         loss.is_harmless &= !loss.is_unfinished;
         (self.kept.len() as u64 == self.sent - self.answered).then_some(loss)
     }
+}
+
+fn ends_request(kind: u8) -> bool {
+    matches!(kind, b'Q' | b'S' | b'F')
+}
+
+/// Whether these bytes are one request, after which the client waits for an answer.
+pub(super) fn is_one_request(mut input: &[u8]) -> bool {
+    while let Some((kind, length @ 1..)) = header(input) {
+        if ends_request(kind) || length >= input.len() {
+            return length == input.len() && (ends_request(kind) || kind == b'H');
+        }
+        input = &input[length..];
+    }
+    false
 }
 
 /// What a parked session's next request is.

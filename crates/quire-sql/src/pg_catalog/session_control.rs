@@ -46,7 +46,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         each_session(args, |pid, _| {
             let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "cancel query")?;
-            signal(cell, pid, Question::Cancel(pid));
+            signal(cell, &session, Question::Cancel(pid));
             // It may be this very statement.
             wanted()?;
             Ok(true)
@@ -57,7 +57,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
             let timeout = u64::try_from(timeout).map_err(|_| SqlError::new("22003", "\"timeout\" must not be negative"))?;
             let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "terminate process")?;
-            signal(cell, pid, Question::Terminate(pid));
+            signal(cell, &session, Question::Terminate(pid));
             if pid == cell.backend_pid() {
                 wait_here(OWN_END)?;
             }
@@ -72,8 +72,9 @@ fn find(cell: &ScopeCell, pid: i32) -> Option<SeenSession> {
     cell.open_sessions().answer(&question).sessions.pop().or_else(|| task::wait(cell.ask_all(question)).sessions.pop())
 }
 
-fn signal(cell: &ScopeCell, pid: i32, signal: Question) {
-    match cell.open_sessions().find(pid) {
+/// A proxy has to know too, or it might open the session anew on another node.
+fn signal(cell: &ScopeCell, session: &SeenSession, signal: Question) {
+    match cell.open_sessions().find(session.pid).filter(|_| session.proxy.is_none()) {
         Some(_) => cell.open_sessions().answer(&signal),
         None => task::wait(cell.ask_all(signal)),
     };

@@ -22,7 +22,7 @@ pub(crate) mod functions;
 mod joint_statements;
 pub(crate) mod memory_pool;
 pub(crate) mod moving;
-mod node;
+pub(crate) mod node;
 pub(crate) mod notifications;
 pub(crate) mod parameter_types;
 pub(crate) mod prepared;

@@ -156,7 +156,7 @@ impl Session {
     }
 
     /// Whether the client has yet to hear that its transaction is lost. From now on it counts as told.
-    pub(super) fn take_loss(&mut self) -> bool {
+    pub fn take_loss(&mut self) -> bool {
         self.mobility.as_mut().is_some_and(|mobility| std::mem::take(&mut mobility.is_lost))
     }
 
@@ -173,7 +173,7 @@ impl Session {
         pin
     }
 
-    /// The entries that have changed since the last call. Settings count only outside a transaction, which might roll them back.
+    /// The entries that have changed since the last call. In a block the settings are those that a rollback would bring back.
     pub fn take_state_changes(&mut self) -> Vec<StateEntry> {
         let Some(mobility) = &mut self.mobility else { return vec![] };
         let cell = &self.statement.cell;
@@ -181,13 +181,15 @@ impl Session {
             let identity = IdentityState { role: cell.login().unwrap_or_default(), database: cell.database(), began: self.listed.began };
             mobility.changes.push(encoded(IDENTITY, &identity));
         }
+        let mut current = self.statement.settings.lock();
         if matches!(self.block, Block::None) && self.settings_before_block.is_none() {
-            let mut settings = self.statement.settings.lock();
-            settings.end_local();
-            if mobility.settings.as_ref().is_none_or(|told| !settings.is_in(told)) {
-                mobility.changes.push(encoded(SETTINGS, mobility.settings.insert(settings.state())));
-            }
+            current.end_local();
         }
+        let settings = self.settings_before_block.as_ref().unwrap_or(&current);
+        if mobility.settings.as_ref().is_none_or(|told| !settings.is_in(told)) {
+            mobility.changes.push(encoded(SETTINGS, mobility.settings.insert(settings.state())));
+        }
+        drop(current);
         let sequences = cell.own_sequences().lock().state();
         if sequences != mobility.sequences {
             mobility.changes.push(encoded(SEQUENCES, &sequences));

@@ -6,16 +6,38 @@ use std::sync::atomic::Ordering;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PeerLoad, Peers};
+use quire_kit::Shutdown;
 
 use crate::planner::engine::Engine;
 use crate::transaction::cluster::Question;
-use crate::transaction::open_sessions::{self, State};
+use crate::transaction::open_sessions::{self, OpenSessions, State};
 use crate::transaction::statement_totals::Total;
 
 /// A statement that has run for less may be a health check. If it is none, it counts as work when it ends.
 const CHECK_MICROSECONDS_MAX: i64 = 1_000_000;
 
+/// A session that this proxy relays, until it is dropped.
+pub struct RelayedSession {
+    /// Triggered by `pg_terminate_backend`.
+    pub terminate: Shutdown,
+    pid: i32,
+    all: Arc<OpenSessions>,
+}
+
+impl Drop for RelayedSession {
+    fn drop(&mut self) {
+        self.all.relayed.lock().remove(&self.pid);
+    }
+}
+
 impl Engine {
+    /// Lets other nodes end a session that this proxy relays.
+    pub fn relayed_session(&self, pid: i32) -> RelayedSession {
+        let terminate = Shutdown::new();
+        self.open_sessions.relayed.lock().insert(pid, terminate.clone());
+        RelayedSession { terminate, pid, all: self.open_sessions.clone() }
+    }
+
     /// This node among the others.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use futures::future::join_all;
 use quire_client::Peer;
+use quire_kit::Shutdown;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
@@ -102,7 +103,10 @@ impl OpenSessions {
                     sessions.iter().filter(|session| !session.is_monitor).map(|session| SeenSession::of(session, &self.node)).collect();
             }
             Question::Cancel(pid) => self.find(*pid).iter().for_each(|session| session.cancel()),
-            Question::Terminate(pid) => self.find(*pid).iter().for_each(|session| session.end()),
+            Question::Terminate(pid) => {
+                self.relayed.lock().get(pid).into_iter().for_each(Shutdown::trigger);
+                self.find(*pid).iter().for_each(|session| session.end());
+            }
             Question::CancelRequest(pid, secret) => {
                 self.find(*pid).iter().filter(|session| session.has_secret(secret)).for_each(|session| session.cancel());
             }

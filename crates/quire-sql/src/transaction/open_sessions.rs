@@ -39,6 +39,8 @@ pub(crate) struct OpenSessions {
     /// When the node started.
     pub(crate) since: i64,
     by_pid: Mutex<BTreeMap<i32, Arc<OpenSession>>>,
+    /// On a proxy: the signals that end the sessions which it relays.
+    pub(crate) relayed: Mutex<BTreeMap<i32, Shutdown>>,
     /// What their statements have cost, and those of sessions that have ended.
     pub(crate) statements: StatementTotals,
     pub(crate) profiles: Profiles,
@@ -78,8 +80,8 @@ impl Default for OpenSessions {
 impl OpenSessions {
     pub(crate) fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
         let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
-        let (by_pid, statements, profiles, counters) = Default::default();
-        OpenSessions { since: now(), by_pid, statements, profiles, counters, node, peers }
+        let (by_pid, relayed, statements, profiles, counters) = Default::default();
+        OpenSessions { since: now(), by_pid, relayed, statements, profiles, counters, node, peers }
     }
 
     /// Adds one, for as long as what this gives is there.
@@ -363,9 +365,14 @@ impl OpenSession {
         }
         match commits {
             true => unknown_outcome(),
-            false => SqlError::new("57P01", "terminating connection due to administrator command"),
+            false => terminated(),
         }
     }
+}
+
+/// 57P01.
+pub fn terminated() -> SqlError {
+    SqlError::new("57P01", "terminating connection due to administrator command")
 }
 
 /// A session's place in the list.

@@ -128,6 +128,10 @@ impl Directory {
 
     fn note(&mut self, node: v1::Peer, has_left: bool, now: Instant) -> Result<(), Status> {
         let before = self.nodes.remove(&node.id);
+        if let Some((newer, _)) = self.nodes.values().find(|(other, _)| other.address == node.address && other.started_us > node.started_us)
+        {
+            return Err(Status::invalid_argument(format!("node \"{}\" has the same peer address, {}", newer.name, node.address)));
+        }
         if self.nodes.len() >= NODES_MAX {
             return Err(Status::invalid_argument(format!("a cluster has at most {NODES_MAX} compute nodes and proxies")));
         }

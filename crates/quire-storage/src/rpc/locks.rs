@@ -1,7 +1,8 @@
 //! The service of locks, which only the leader has. A session's [advisory locks](advisory) have a stream of their own; the
 //! [locks of transactions](transactions) belong to their compute node's connection.
 //!
-//! All locks end with the lead. The log certifies what the locks of transactions guard, so a new leader grants those at once.
+//! All locks end with the lead. The log certifies what the locks of transactions guard, so a new leader grants those at once. A leader that
+//! is told to stop first lets the transactions end that hold locks, and leaves all others to its successor: a planned restart fails nobody.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -34,6 +35,8 @@ const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const SURRENDER_INTERVAL: Duration = Duration::from_millis(5);
 /// A list of all locks waits so long for them.
 const SURRENDER_MAX: Duration = Duration::from_secs(1);
+/// A leader that stops waits so long for the transactions that hold locks. New writers wait meanwhile, as they would for an election.
+const CLOSING_MAX: Duration = Duration::from_secs(2);
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -44,6 +47,8 @@ pub(crate) struct LockService {
     state: Arc<Mutex<State>>,
     /// See [`crate::StorageOptions::forget_locks_percent`].
     forget_percent: u8,
+    /// Triggered when the node is told to stop.
+    closing: Shutdown,
 }
 
 #[derive(Default)]
@@ -134,7 +139,29 @@ impl State {
 
 impl LockService {
     pub(crate) fn new(replica: Arc<Replica>, forget_percent: u8) -> LockService {
-        LockService { replica, state: Arc::default(), forget_percent }
+        LockService { replica, state: Arc::default(), forget_percent, closing: Shutdown::new() }
+    }
+
+    /// A signal that follows `stop` once no transaction holds locks that it would miss, or after [`CLOSING_MAX`].
+    pub(crate) fn delayed_for_transactions(&self, stop: Shutdown) -> Shutdown {
+        let (service, delayed) = (self.clone(), Shutdown::new());
+        let signal = delayed.clone();
+        task::spawn("let transactions end", async move {
+            let closed = async {
+                stop.triggered().await;
+                service.closing.trigger();
+                let began = clock::now();
+                while service.state.lock().table.has_writers() && clock::since(began) < CLOSING_MAX {
+                    clock::sleep(SURRENDER_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = delayed.triggered() => stop.trigger(),
+                () = closed => delayed.trigger(),
+            }
+        });
+        signal
     }
 
     /// Ends all locks when this node does not lead any more or stops, and those of a compute node that is silent.
@@ -229,6 +256,9 @@ impl v1::locks_server::Locks for LockService {
 
     async fn attach(&self, _: Request<v1::AttachRequest>) -> Result<Response<Self::AttachStream>, Status> {
         self.confirm().await?;
+        if self.closing.is_triggered() {
+            return Err(Status::unavailable("this node stops"));
+        }
         Ok(Response::new(self.open_connection()))
     }
 

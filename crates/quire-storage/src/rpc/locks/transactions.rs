@@ -17,7 +17,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 
 use super::{LockService, Replies, State, changing};
-use crate::locks::{Answer, Asked, ClientId, LockTable, OwnerId, Policy, Session};
+use crate::locks::{Answer, Asked, ClientId, LockTable, OwnerId, Policy, Session, is_weak_table_lock};
 
 /// A node that holds locks sends a request every half second. After so many looks without one, about 3.5 s, it loses them. Looks are counted
 /// instead of time, so that a leader that was stalled itself does not blame the node.
@@ -154,6 +154,10 @@ impl LockService {
         match operation.operation.ok_or(Malformed("lock_operation"))? {
             Operation::Take(take) => {
                 let asked = Asked { owner: introduce(table, client, take.owner)?, request: take.request, mark: take.mark };
+                if self.closing.is_triggered() && !table.is_writer(asked.owner) && !take.locks.iter().all(is_weak) {
+                    // It waits for the end of its connection, and then asks the next leader.
+                    return Ok(Some(v1::LockAnswer { request: asked.request, status: Stopped::Queued.into(), ..Default::default() }));
+                }
                 let answer = if take.rows.is_empty() { take_named(table, asked, &take)? } else { take_set(table, asked, &take)? };
                 if matches!(answer.status(), Stopped::Queued | Stopped::QueuedForSet) {
                     self.watch(state, asked, take.timeout_ms, take.deadlock_timeout_ms);
@@ -233,6 +237,10 @@ fn named(lock: &v1::Lock) -> Result<(LockName, LockMode), Malformed> {
         (LockName::Advisory { .. } | LockName::RowSet(..), _) | (_, LockMode::Cached) => Err(Malformed("lock")),
         named => Ok(named),
     }
+}
+
+fn is_weak(lock: &v1::Lock) -> bool {
+    named(lock).is_ok_and(|(name, mode)| is_weak_table_lock(name, mode))
 }
 
 /// Locks the keys that a commit claims and references; false when one of them is not free.
