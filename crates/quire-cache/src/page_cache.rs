@@ -20,6 +20,8 @@ use crate::flight::Flights;
 
 /// Pages larger than this are decoded off the runtime's threads: about 100 µs of work.
 const INLINE_DECODE_BYTES: usize = 64 << 10;
+/// Pages up to this size, which are all that a lookup by key waits for, do not queue behind the larger ones of scans.
+const SMALL_DECODE_BYTES: usize = 256 << 10;
 
 /// How large, and where.
 #[derive(Clone, Debug)]
@@ -100,6 +102,7 @@ struct Inner {
     /// As many pages are decoded at once as there are processors. What a decoder needs beside the page is several times as large, and new to
     /// this process unless another decoder has let go of it: memory that the kernel must zero first takes longer than the decoding.
     decoders: Semaphore,
+    small_decoders: Semaphore,
     fetching: Flights<Result<(Bytes, Tier), PageError>>,
     /// How long the source has taken for a page lately; 0 before the first one.
     remote_micros: AtomicU64,
@@ -125,6 +128,7 @@ impl PageCache {
             .with_weighter(|_: &PageId, array: &ArrayRef| array.get_array_memory_size() + 128)
             .build();
         let pages = |tier: &'static str| metrics::counter!("quire_cache_pages_total", "cache" => options.name, "tier" => tier);
+        let processors = std::thread::available_parallelism().map_or(2, usize::from);
         let inner = Inner {
             pages: ["memory", "disk", "remote"].map(pages),
             name: options.name,
@@ -133,7 +137,8 @@ impl PageCache {
             disk,
             source,
             decoding: Flights::new(),
-            decoders: Semaphore::new(std::thread::available_parallelism().map_or(2, usize::from)),
+            decoders: Semaphore::new(processors),
+            small_decoders: Semaphore::new(processors),
             fetching: Flights::new(),
             remote_micros: AtomicU64::new(0),
             counters: Counters::default(),
@@ -261,7 +266,8 @@ impl Inner {
         if bytes.len() <= INLINE_DECODE_BYTES {
             return decode(bytes).map_err(CacheError::Decode);
         }
-        let _turn = self.decoders.acquire().await.map_err(|e| CacheError::Decode(e.to_string()))?;
+        let decoders = if bytes.len() <= SMALL_DECODE_BYTES { &self.small_decoders } else { &self.decoders };
+        let _turn = decoders.acquire().await.map_err(|e| CacheError::Decode(e.to_string()))?;
         task::blocking(move || decode(bytes)).await.map_err(CacheError::Decode)
     }
 

@@ -37,9 +37,8 @@ impl RowGroup<'_> {
             None if !footer.sorted_by().first().is_some_and(|first| ids.contains(first)) => return Ok(None),
             _ => {}
         }
-        let largest = ids.iter().filter_map(|id| self.segment.page_read(self.number, *id)).max_by_key(|read| read.length);
-        let Some(largest) = largest else { return Ok(None) };
-        let Some(directory) = self.directory(&footer, largest.page.column).await? else { return Ok(None) };
+        let typed: Vec<_> = columns.iter().map(|column| (column.id, column.ty)).collect();
+        let Some(directory) = self.directory(&footer, &typed).await? else { return Ok(None) };
         let by_marks = || {
             let values: Vec<_> = ids.iter().copied().zip(key).collect();
             let rows = directory.rows_with(&footer, self.segment, self.number, &values, self.source.row_decoder());

@@ -10,6 +10,7 @@ use arrow::buffer::Buffer;
 use arrow::compute::take;
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::{Either, select, try_join_all};
 use parking_lot::Mutex;
 use quire_kit::clock;
@@ -116,7 +117,7 @@ impl RowGroup<'_> {
             return Ok(None);
         }
         let footer = self.source.footer(self.segment)?;
-        let Some(directory) = self.directory(&footer, column).await? else { return Ok(None) };
+        let Some(directory) = self.directory(&footer, &[(column, ty)]).await? else { return Ok(None) };
         let spans: Vec<_> = places.iter().filter_map(|place| Some(*place.iter().min()?..place.iter().max()? + 1)).collect();
         let read: Vec<_> = spans.iter().map(|rows| self.in_strips(&footer, &directory, column, ty, rows)).collect();
         let Some(read) = try_join_all(read).await?.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
@@ -164,11 +165,16 @@ impl RowGroup<'_> {
         from_pages.await
     }
 
-    /// The segment's directory, for one more look into a page that is large, and has not been looked into often.
-    pub(super) async fn directory(self, footer: &Footer, column: ColumnId) -> Result<Option<Directory>, ScanError> {
-        let page = self.segment.page_read(self.number, column).filter(|page| page.length > WHOLE_BYTES_MAX);
-        if page.is_none_or(|page| self.source.strips.looks.is_whole_due(page.page)) {
-            return Ok(None);
+    /// The segment's directory, for one more look into these columns; `None` if their pages are small. Pages that have been looked into often
+    /// begin to come into memory, which the look does not wait for: they may queue behind the pages of scans.
+    pub(super) async fn directory(self, footer: &Footer, columns: &[(ColumnId, SqlType)]) -> Result<Option<Directory>, ScanError> {
+        let largest = columns.iter().filter_map(|(id, _)| self.segment.page_read(self.number, *id)).max_by_key(|read| read.length);
+        let Some(largest) = largest.filter(|page| page.length > WHOLE_BYTES_MAX) else { return Ok(None) };
+        if self.source.strips.looks.is_whole_due(largest.page) {
+            for (column, ty) in columns {
+                // The cache reads a page in a task of its own, which the first poll starts.
+                Box::pin(self.source.page(self.segment, self.number, *column, *ty)).now_or_never().transpose()?;
+            }
         }
         let Some(read) = footer.directory(self.segment) else { return Ok(None) };
         Directory::new(self.kept(read).await?).map(Some).map_err(|e| decode_error(format!("directory of segment {}", self.segment.id), e))
