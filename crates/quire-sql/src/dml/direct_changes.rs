@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
-use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, TableDef, bytes_of_rows};
+use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, TableDef, bytes_of_rows};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::table_writer::{PILED_BYTES_MAX, PILED_STATEMENT_BYTES_MAX};
+use crate::dml::triggers::has_triggers;
 use crate::planner::statement_context::StatementContext;
 use crate::table::permits::Purpose;
 use crate::table::unique_key::arrow_error;
@@ -35,6 +36,11 @@ pub(super) fn are_unconstrained(table: &TableDef, written: &[usize]) -> bool {
         !is_of_user && !matches!(column.generated, Some(Generated::Stored(_)))
     };
     table.schema != TEMP_SCHEMA && table.constraints.iter().all(allows) && table.columns.iter().all(is_plain)
+}
+
+/// Whether a table has no bounds and no triggers. A table can get both and keep its version, so each run of a statement asks.
+pub(super) fn takes_any_row(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
+    !table.is_partition() && !has_triggers(table, catalog)
 }
 
 impl StatementContext {

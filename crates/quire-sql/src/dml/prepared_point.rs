@@ -28,7 +28,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, ParamValue, WireType};
 use crate::base::settings::Planning;
-use crate::dml::direct_changes::are_unconstrained;
+use crate::dml::direct_changes::{are_unconstrained, takes_any_row};
 use crate::dml::drawn_numbers;
 use crate::dml::named_rows::NamedRows;
 use crate::dml::point_statements::{NamedKey, RowsByKey, compared, literal, plain_columns, plain_select, plain_values};
@@ -447,7 +447,7 @@ impl StatementContext {
         };
         let What::Select { rows, columns, output } = &ready.what else {
             if ready.is_unconstrained
-                && !has_triggers(&table, transaction.catalog())
+                && takes_any_row(&table, transaction.catalog())
                 && let Some(response) = Box::pin(self.change_directly(&table, &ready.what, parameters, transaction)).await?
             {
                 return Ok(Some(response));
@@ -466,7 +466,7 @@ impl StatementContext {
     /// Whether the statement changes its transaction only after its last wait for a lock, so that a restart has nothing to undo.
     pub(crate) fn waits_before_writing(&self, ready: &Ready) -> bool {
         let is_plain =
-            |table: Arc<TableDef>| table.stands_alone() && !table.row_security.enabled && !has_triggers(&table, &self.cell.catalog());
+            |table: Arc<TableDef>| table.stands_alone() && !table.row_security.enabled && takes_any_row(&table, &self.cell.catalog());
         ready.reads_one_row() || ready.is_unconstrained && self.still_meant(ready).is_some_and(is_plain)
     }
 
