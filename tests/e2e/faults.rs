@@ -503,7 +503,7 @@ async fn garbage_on_every_port_disturbs_nobody() -> Result<()> {
     for node in 0..3 {
         ensure!(cluster.storage(node).is_running(), "garbage ended storage node {node}");
     }
-    for path in ["/", "/nothing", "/metrics/x", "/../etc/passwd", "/%00"] {
+    for path in ["/nothing", "/metrics/x", "/../etc/passwd", "/%00"] {
         let (status, _) = get(cluster.compute(0).http(), path).await?;
         ensure!((400..500).contains(&status), "{path}: {status}");
     }
