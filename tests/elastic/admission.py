@@ -94,13 +94,13 @@ def admission(stage: Stage) -> str:
             began = time.monotonic()
             problems = together(stage, texts, alone)
             seconds = time.monotonic() - began
-    slow = sum(ms > BY_KEY_MS_MAX for ms in times)
+    slow = [f"{ms:.0f} ms for number {place + 1:,}" for place, ms in enumerate(times) if ms > BY_KEY_MS_MAX]
     text = (
         f"{AT_ONCE - len(problems)} of {AT_ONCE} queries are right, after {seconds:.0f} s"
         f" (one after another: {in_turn_seconds:.0f} s); up to {max(queued):.0f} were queued\n"
         f"{len(times):,} SELECTs by key: median {statistics.median(times):.1f} ms, worst {max(times):.0f} ms,"
-        f" {slow} above {BY_KEY_MS_MAX:.0f} ms"
+        f" {len(slow)} above {BY_KEY_MS_MAX:.0f} ms"
     )
     if problems or (slow and not stage.args.untimed):
-        raise Failed("\n".join([text, *problems]))
+        raise Failed("\n".join([text, *problems, *slow]))
     return text

@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use anyhow::Context;
 use quire_kit::{Shutdown, task, telemetry, threads};
+use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
 use tokio::runtime::{Builder, Runtime};
 
 const THREADS_END_IN: Duration = Duration::from_secs(1);
 /// Threads for statements beside two for each processor. A statement may keep as many of them as it has partitions, for as long as it computes
 /// without a pause; with so many, some are left for the others.
 const SPARE_THREADS: usize = 16;
+/// Their priority, from 0 to 99: a nice value of 8 on Linux. A lookup by key wakes a thread that serves several times, and at equal
+/// priorities that thread waits each time until every busy one has had its slice.
+const WORKING_PRIORITY: u8 = 27;
 
 /// A runtime of its own for one side of a process, so that busy queries never hold up the log's heartbeats.
 pub(crate) fn runtime(name: &'static str) -> anyhow::Result<Runtime> {
@@ -33,7 +37,8 @@ impl ComputeThreads {
     /// Once a process.
     pub(crate) fn start() -> anyhow::Result<ComputeThreads> {
         let serving = runtime_with("compute", |builder| builder.worker_threads(processors().max(2)))?;
-        let working = runtime_with("statements", |builder| builder.worker_threads(2 * processors() + SPARE_THREADS))?;
+        let working =
+            runtime_with("statements", |builder| builder.worker_threads(2 * processors() + SPARE_THREADS).on_thread_start(lower_priority))?;
         threads::divide(serving.handle().clone(), working.handle().clone());
         Ok(ComputeThreads { serving, working })
     }
@@ -45,6 +50,13 @@ impl ComputeThreads {
         end(self.working);
         end(self.serving);
         result
+    }
+}
+
+fn lower_priority() {
+    let priority = ThreadPriorityValue::try_from(WORKING_PRIORITY).expect("it is below 100");
+    if let Err(error) = set_current_thread_priority(ThreadPriority::Crossplatform(priority)) {
+        tracing::debug!(%error, "a thread for statements keeps its priority");
     }
 }
 

@@ -68,9 +68,10 @@ impl Engine {
                 disk_bytes: options.cache_disk_bytes,
                 name: "compute",
             };
-            // What it does by itself, it does on the threads that open it.
+            // The disk tier runs on the threads that open it, and a lookup by key waits for the disk tier.
             let pages = Arc::new(client.clone());
-            let cache = threads::apart("open the page cache", async move { PageCache::open(cache, pages).await }).await;
+            let cache = threads::serve("open the page cache", PageCache::open(cache, pages)).await;
+            let cache = cache.map_err(|e| SqlError::internal(format!("opening the page cache failed: {e}")))?;
             let cache = cache.map_err(|e| SqlError::new("58030", format!("cannot open the page cache: {e}")))?;
             let source = Arc::new(PageColumns::new(cache.clone(), client.clone()));
             let budget =
