@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -70,7 +70,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice elastic-slice console tests ## all checks: what CI runs
+test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice elastic-slice distributed-slice console tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -121,6 +121,13 @@ elastic: setup-tests release ## compute nodes come, go and are killed behind the
 # Of what was built last. The other parts are timed.
 elastic-slice:
 	@$(TIMED) elastic scripts/elastic.sh $(BIN) elastic --only moves kill --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1
+
+distributed: setup release ## TPC-H over three compute nodes gives the answers of one, also while workers are killed; ONLY='tpch kill' chooses parts, SCALE=1 and KILLS=50 their sizes
+	@scripts/elastic.sh $(BIN) distributed
+
+# Of what was built last.
+distributed-slice:
+	@$(TIMED) workers scripts/elastic.sh $(BIN) distributed --only tpch kill --scale 0.01 --kills 3
 
 sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 or 1..500; unless set, new ones for SECONDS=60
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
@@ -215,6 +222,9 @@ bench-documents: setup-tests release ## a filter and a sum over keys of ROWS=100
 
 bench-floors: setup release ## where the costliest queries of TPC-H (SCALE=1) spend their time, and their floor: bytes over memory's rate; URL= for a running server
 	@scripts/bench.sh $(BIN) floors
+
+bench-scaling: setup release ## TPC-H (SCALE=2) on 1, 2 and 4 compute nodes with equal shares of the processors, and what pushdown saves; ONLY='speed memory pushdown'; needs root
+	@scripts/bench.sh $(BIN) scaling
 
 bench-tpch-tests: ## tests of the parts of these measurements, and of benches/layers.py, in two seconds
 	@cd benches && PYTHONDONTWRITEBYTECODE=1 python3 -m unittest -b test_layers

@@ -1,0 +1,55 @@
+"""What the figures are held against. A bar whose queries or nodes have not run is left out."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from tpch.texts import NUMBERS
+
+from .measure import Comparison
+from .parts import Results
+
+# The bars of speed are meant for this scale and above.
+SCALE_MIN = 2.0
+SCANS = (1, 6)
+# Speed-ups with `auto`, by nodes.
+SCAN_SPEED_UPS = {2: 1.6, 4: 2.8}
+SUM_SPEED_UPS = {2: 1.2, 4: 1.8}
+SLOWDOWN_MAX = 1.1
+MOVED_SHARE_MAX = 0.1
+# "No slower", with room for what two nodes differ by that do the same.
+WARM_SLOWDOWN_MAX = 1.03
+
+
+@dataclass
+class Bar:
+    what: str
+    value: float
+    bound: str
+    is_met: bool
+
+
+def at_least(what: str, value: float, bound: float) -> Bar:
+    return Bar(what, value, f"at least {bound:g}", value >= bound)
+
+
+def at_most(what: str, value: float, bound: float) -> Bar:
+    return Bar(what, value, f"at most {bound:g}", value <= bound)
+
+
+def of_speed(speed: Comparison) -> Iterator[Bar]:
+    for variant in (one for one in speed.variants if one.distribute == "auto"):
+        if variant.nodes in SCAN_SPEED_UPS:
+            for query in (one for one in speed.queries if one in SCANS):
+                yield at_least(f"{variant.title}: speed-up of Q{query}", speed.speed_up(variant, [query]), SCAN_SPEED_UPS[variant.nodes])
+            if set(speed.queries) == set(NUMBERS):
+                yield at_least(f"{variant.title}: speed-up of all 22", speed.speed_up(variant, speed.queries), SUM_SPEED_UPS[variant.nodes])
+        slowdown, query = max((1 / speed.speed_up(variant, [query]), query) for query in speed.queries)
+        yield at_most(f"{variant.title}: time over that of off, at worst (Q{query})", slowdown, SLOWDOWN_MAX)
+
+
+def judged(results: Results) -> list[Bar]:
+    bars = list(of_speed(results.speed)) if results.speed and results.speed.queries else []
+    bars += [at_most(f"cold, {one.name}: bytes over those of off", one.share, MOVED_SHARE_MAX) for one in results.cold if one.is_selective]
+    if (warm := results.warm) and warm.queries:
+        bars.append(at_most("warm, pushdown auto: time over that of off", 1 / warm.speed_up(warm.variants[1], warm.queries), WARM_SLOWDOWN_MAX))
+    return bars
