@@ -8,8 +8,10 @@ import { address, card, empty, excerpt, Filter, heading, meter, tiles } from './
 import { openInEditor } from './sql.js'
 
 /** @typedef {import('./api.js').Row} Row */
+/** @typedef {import('./dom.js').Child} Child */
 /** @typedef {import('./parts.js').Page} Page */
-/** @typedef {{name: string, table: string | null, rows: number | null, ms: number, spilled_bytes: number, inputs: Step[]}} Step */
+/** @typedef {{node: string, rows: number, ms: number, bytes: number}} Task what one node did for a stage of a distributed query */
+/** @typedef {{name: string, table: string | null, rows: number | null, ms: number, spilled_bytes: number, nodes?: Task[], inputs: Step[]}} Step */
 
 /** @type {import('./grid.js').Column[]} */
 export const PROFILE_COLUMNS = [
@@ -40,19 +42,34 @@ function flattened(step, depth = 0) {
   return [{ step, depth }, ...step.inputs.flatMap((input) => flattened(input, depth + 1))]
 }
 
+/**
+ * @param {number} depth
+ * @param {Child[]} label
+ * @param {Child[]} figures
+ */
+function planRow(depth, label, figures) {
+  const indent = Array.from({ length: depth }, () => h('span', { class: 'indent' }))
+  const name = h('td', { class: 'step' }, h('div', {}, indent, label))
+  return h('tr', {}, name, figures.map((figure) => h('td', { class: 'number' }, figure)))
+}
+
 /** @param {string | null} plan */
 function drawPlan(plan) {
   const root = JSON.parse(plan || 'null')
   if (!root) return empty('No plan', 'It was not kept, or this role may not see it.')
   const steps = flattened(root)
   const totalMs = steps.reduce((total, { step }) => total + step.ms, 0)
-  const rows = steps.map(({ step, depth }) => {
-    const indent = Array.from({ length: depth }, () => h('span', { class: 'indent' }))
-    const figures = [count(step.rows), meter(duration(step.ms), step.ms / totalMs), step.spilled_bytes > 0 && bytes(step.spilled_bytes)]
-    const name = h('td', { class: 'step' }, h('div', {}, indent, h('b', {}, step.name), step.table && h('code', {}, step.table)))
-    return h('tr', {}, name, figures.map((figure) => h('td', { class: 'number' }, figure)))
+  const titles = ['Rows', 'Time', 'Spilled', ...(steps.some(({ step }) => step.nodes) ? ['Sent'] : [])]
+  const rows = steps.flatMap(({ step, depth }) => {
+    const label = [h('b', {}, step.name), step.table && h('code', {}, step.table)]
+    const sent = step.nodes && bytes(step.nodes.reduce((total, task) => total + task.bytes, 0))
+    const figures = [count(step.rows), meter(duration(step.ms), step.ms / totalMs), step.spilled_bytes > 0 && bytes(step.spilled_bytes), sent]
+    const tasks = (step.nodes ?? []).map((task) =>
+      planRow(depth + 1, [h('span', { class: 'faint' }, `on ${task.node}`)], [count(task.rows), meter(duration(task.ms), task.ms / totalMs), null, bytes(task.bytes)]),
+    )
+    return [planRow(depth, label, figures.slice(0, titles.length)), ...tasks]
   })
-  const headers = ['Step', 'Rows', 'Time', 'Spilled'].map((title, index) => h('th', { scope: 'col', class: index > 0 && 'number' }, title))
+  const headers = ['Step', ...titles].map((title, index) => h('th', { scope: 'col', class: index > 0 && 'number' }, title))
   return table(headers, rows)
 }
 
