@@ -14,12 +14,14 @@ from functools import partial
 from clients.servers import SCRATCH, Failed, Quire, running
 from cluster import Unfit  # benches/cluster.py
 
+from .calls import CALL_TARGETS
 from .samples import TABLES
 from .standalone import STANDALONE_TARGETS
 from .targets import TARGETS, Case
 from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 
-NAMES = [*TARGETS, *STANDALONE_TARGETS]
+WITH_OWN_PROCESSES = STANDALONE_TARGETS | CALL_TARGETS
+NAMES = [*TARGETS, *WITH_OWN_PROCESSES]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20
 
@@ -45,16 +47,18 @@ def one(case: Case, seed: int) -> tuple[bytes, str | None]:
         return b"", f"no answer within {ANSWER_SECONDS_MAX:.0f} s"
     except Closed as closed:
         return b"", f"the session has ended: {closed.args}"
+    except ConnectionError as error:
+        raise Failed(f"at seed {seed}: {error!r}") from error
 
 
 @contextmanager
 def started(name: str, quire: pathlib.Path, log: pathlib.Path) -> Iterator[Callable[[], Case]]:
     """Starts what a target needs. Gives a function that makes the target's case, with a new session if the target has sessions."""
-    if name in STANDALONE_TARGETS:
+    if name in WITH_OWN_PROCESSES:
         log.write_bytes(b"")
         with (
             tempfile.TemporaryDirectory(prefix="quire-fuzz-", dir=SCRATCH) as work,
-            STANDALONE_TARGETS[name](quire, pathlib.Path(work), log) as case,
+            WITH_OWN_PROCESSES[name](quire, pathlib.Path(work), log) as case,
         ):
             yield lambda: case
     else:
