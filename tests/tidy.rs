@@ -30,10 +30,12 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
         2,
         &["quire-kit", "quire-link", "quire-proto", "quire-log", "quire-segment", "quire-objects", "quire-cache", "quire-scan"],
     ),
+    ("quire-distributed", 3, &["quire-kit", "quire-walk", "quire-client", "quire-functions", "quire-optimizer"]),
     (
         "quire-sql",
-        3,
+        4,
         &[
+            "quire-distributed",
             "quire-kit",
             "quire-link",
             "quire-functions",
@@ -46,10 +48,10 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-segment",
         ],
     ),
-    ("quire-pg", 4, &["quire-kit", "quire-link", "quire-client", "quire-sql"]),
+    ("quire-pg", 5, &["quire-kit", "quire-link", "quire-client", "quire-sql"]),
     (
         "quire",
-        5,
+        6,
         &[
             "quire-kit",
             "quire-link",
@@ -62,13 +64,14 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-pg",
         ],
     ),
-    ("quire-tests", 6, &["quire-kit"]),
+    ("quire-tests", 7, &["quire-kit"]),
 ];
 
 /// (crate, what it never reaches, be it through others): only the wire joins the halves.
 const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quire-pg", &["quire-storage", "quire-log", "quire-objects"]),
     ("quire-sql", &["quire-storage", "quire-log", "quire-objects"]),
+    ("quire-distributed", &["quire-storage", "quire-log", "quire-objects"]),
     ("quire-client", &["quire-storage", "quire-log", "quire-objects"]),
     ("quire-storage", &["quire-sql", "quire-pg", "quire-client"]),
     ("quire-scan", &["quire-client", "quire-storage", "quire-cache"]),
@@ -76,7 +79,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 
 /// (dependency, the crates that may name it).
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
-    ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer"]),
+    ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-distributed"]),
     ("sqlparser", &["quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),
@@ -85,13 +88,13 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("pgwire", &["quire-pg"]),
     ("parquet", &["quire-segment"]),
     ("rand", &["quire-kit"]),
-    ("tonic", &["quire-proto", "quire-link", "quire-client", "quire-storage"]),
-    ("prost", &["quire-proto", "quire-client", "quire-storage"]),
+    ("tonic", &["quire-proto", "quire-link", "quire-client", "quire-storage", "quire-distributed"]),
+    ("prost", &["quire-proto", "quire-client", "quire-storage", "quire-distributed"]),
     ("anyhow", &["quire", "quire-bench", "quire-tests"]),
 ];
 
 /// Crates that may use DataFusion's smaller crates (expressions, pruning).
-const DATAFUSION_PARTS: &[&str] = &["quire-sql", "quire-scan", "quire-segment"];
+const DATAFUSION_PARTS: &[&str] = &["quire-sql", "quire-scan", "quire-segment", "quire-distributed"];
 
 /// What the log's meaning must not depend on: it is the same on every replica, for ever.
 const LOG_USES: &[&str] = &["quire-types", "bytes", "thiserror", "roaring"];

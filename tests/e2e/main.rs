@@ -19,6 +19,7 @@ mod damaged_log;
 mod databases;
 mod definitions_beside_writers;
 mod described;
+mod distributed;
 mod explain;
 mod fairness;
 mod faults;

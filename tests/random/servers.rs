@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use quire_tests::Quire;
 use quire_tests::pg::{Answer, PgError, Protocol, Report, Session};
+use quire_tests::{Quire, workers};
 
 use crate::forms;
 use crate::postgres::Postgres;
@@ -87,7 +87,15 @@ impl Servers {
                 self.everywhere(&insert, &reversed).await?;
             }
         }
+        if workers::count() > 0 {
+            workers::wait_for_seals().await;
+        }
         Ok(())
+    }
+
+    /// See [`workers::distributed`].
+    pub(crate) async fn distributed(&mut self) -> Result<(u64, u64)> {
+        workers::distributed(self.quire.process()).await
     }
 
     /// Has Quire cut rows into batches and partitions, and join them, as a seed says: a few rows then meet what otherwise only many thousand do.

@@ -13,7 +13,8 @@
 //! - `\notices CREATE …`: severity, SQLSTATE and text of the notices
 //! - `\tag INSERT …`: the command tag
 //!
-//! Labels beside `quire` and `postgres`: `simple` and `extended`.
+//! Labels beside `quire` and `postgres`: `simple` and `extended`; and `workers` in `make distributed-sql`, which skips the records that
+//! show the order in which a table's rows are stored.
 
 mod driver;
 mod gaps;
@@ -28,8 +29,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use driver::{Class, Driver};
 use libtest_mimic::{Arguments, Trial};
 use quire_tests::pg::{PgError, Protocol, Session};
+use quire_tests::workers;
 use servers::{Database, Servers};
-use sqllogictest::{QueryExpect, Record, Runner, StatementExpect, TestErrorKind, strict_column_validator};
+use sqllogictest::{QueryExpect, Record, Runner, SortMode, StatementExpect, TestErrorKind, strict_column_validator};
 
 /// Files of one test under nextest: they take well under a minute.
 const GROUP_FILES: usize = 12;
@@ -89,8 +91,12 @@ fn directory() -> PathBuf {
 /// Runs a file in a database of its own.
 async fn run(servers: &Servers, name: &str, protocol: Protocol) -> Result<()> {
     let text = std::fs::read_to_string(directory().join(format!("{name}.slt")))?;
-    let database = servers.database_for(name, &text, protocol).await?;
+    let mut database = servers.database_for(name, &text, protocol).await?;
+    let before = database.distributed().await?;
     run_records(&database, name, &text, protocol).await?;
+    if let Some((before, after)) = before.zip(database.distributed().await?) {
+        println!("distributed: {} queries of {name}.slt, of which {} ran again on one node", after.0 - before.0, after.1 - before.1);
+    }
     servers.take_back(database).await
 }
 
@@ -108,15 +114,24 @@ async fn run_records(database: &Database, name: &str, text: &str, protocol: Prot
         }
     });
     runner.add_label(protocol.label());
+    if workers::count() > 0 {
+        runner.add_label("workers");
+    }
     // To the letter: no folding of blanks.
     runner.with_normalizer(|line| line.clone());
     runner.with_column_validator(strict_column_validator);
 
-    let mut tried = 0;
+    let (mut tried, mut has_read) = (0, false);
     let mut differences = vec![];
     let mut differing: Vec<u32> = vec![];
     for record in records {
         tried += usize::from(matches!(record, Record::Statement { .. } | Record::Query { .. }));
+        let is_read = runs_of(&record) > 1;
+        if workers::count() > 0 && is_read && !std::mem::replace(&mut has_read, true) {
+            workers::wait_for_seals().await;
+        }
+        has_read &= is_read || !matches!(record, Record::Statement { .. } | Record::Query { .. });
+        let record = in_any_order(record);
         let mut outcome = Ok(());
         for _ in 0..runs_of(&record) {
             if outcome.is_ok() {
@@ -144,6 +159,19 @@ async fn run_records(database: &Database, name: &str, text: &str, protocol: Prot
         bail!("{} of {tried} records of {name}.slt differ", differences.len());
     }
     Ok(())
+}
+
+/// On several nodes, rows come in no order unless the query ends with one.
+fn in_any_order(mut record: Record<Class>) -> Record<Class> {
+    if let Record::Query { sql, expected: QueryExpect::Results { sort_mode, results, .. }, .. } = &mut record
+        && workers::count() > 0
+        && !sql.starts_with('\\')
+        && sql.to_lowercase().rsplit_once("order by").is_none_or(|(_, rest)| rest.matches(')').count() > rest.matches('(').count())
+    {
+        *sort_mode = Some(SortMode::RowSort);
+        results.sort();
+    }
+    record
 }
 
 /// A query's plan is kept the second time and used the third, and each of the three answers has to be right.

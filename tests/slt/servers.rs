@@ -6,8 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
-use quire_tests::Quire;
 use quire_tests::pg::{Protocol, Session};
+use quire_tests::{Quire, workers};
 
 /// So soon are rows sealed in the runs through the extended protocol: while the file goes on.
 const SEAL_AGE: Duration = Duration::from_millis(50);
@@ -44,6 +44,11 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) fn address(&self) -> &str {
         self.server.address()
+    }
+
+    /// See [`workers::distributed`]; `None` on one compute node.
+    pub(crate) async fn distributed(&mut self) -> Result<Option<(u64, u64)>> {
+        if workers::count() == 0 { Ok(None) } else { workers::distributed(self.server.process()).await.map(Some) }
     }
 
     pub(crate) fn name(&self) -> &str {

@@ -9,12 +9,14 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
 
-use crate::Process;
 use crate::ports::{self, Ports};
+use crate::{Process, workers};
 
 /// One `quire dev` in a temporary directory.
 pub struct Quire {
     process: Process,
+    /// See [`workers`].
+    workers: Option<(Vec<Process>, Ports)>,
     compute: Vec<String>,
     storage: Vec<String>,
     // Dropped last: the process has open files in one and open ports in the other.
@@ -87,7 +89,13 @@ impl QuireBuilder {
     }
 
     /// Starts it and waits until it is ready.
-    pub async fn start(self) -> Result<Quire> {
+    pub async fn start(mut self) -> Result<Quire> {
+        for (name, value) in workers::FLAGS.into_iter().filter(|_| workers::count() > 0) {
+            if let Some(at) = self.flags.iter().position(|flag| flag == name) {
+                self.flags.drain(at..at + 2);
+            }
+            self = self.flag(name, value);
+        }
         let dir = temporary_dir()?;
         let mut ports = Ports::claim()?;
         let (listen, http, storage) =
@@ -117,9 +125,10 @@ impl QuireBuilder {
         let mut process = Process::new("dev", arguments, &self.environment, http, dir.path());
         self.allowed.iter().for_each(|text| process.allow_log(text));
         process.restart().await?;
+        let workers = if workers::count() > 0 { Some(workers::start(storage, listen, dir.path(), &self.allowed).await?) } else { None };
         let addresses = |first, count| (0..count).map(|i| ports::nth(first, i).to_string()).collect();
         let (compute, storage) = (addresses(listen, self.compute_nodes), addresses(storage, self.storage_nodes));
-        Ok(Quire { process, compute, storage, dir, _ports: ports })
+        Ok(Quire { process, workers, compute, storage, dir, _ports: ports })
     }
 }
 
@@ -211,6 +220,7 @@ impl Quire {
 
 impl Drop for Quire {
     fn drop(&mut self) {
+        self.workers.iter_mut().flat_map(|(workers, _)| workers).for_each(Process::finish);
         self.process.finish();
     }
 }

@@ -53,3 +53,5 @@ pub mod history;
 pub mod workload;
 
 pub mod pg;
+
+pub mod workers;

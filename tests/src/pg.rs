@@ -97,7 +97,8 @@ impl Session {
         stream.set_nodelay(true)?;
         let mut session = Session { stream: BufReader::new(stream) };
         let mut body = PROTOCOL_3_0.to_be_bytes().to_vec();
-        body.extend_from_slice(format!("user\0quire\0database\0{database}\0\0").as_bytes());
+        let options = if crate::workers::count() > 0 { crate::workers::OPTIONS } else { "" };
+        body.extend_from_slice(format!("user\0quire\0database\0{database}\0{options}\0").as_bytes());
         session.send(&[&(body.len() as u32 + 4).to_be_bytes()[..], &body].concat()).await?;
         session.answer().await?;
         Ok(session)

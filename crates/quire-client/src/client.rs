@@ -56,6 +56,8 @@ pub(crate) struct Inner {
     pub(crate) snapshots: Snapshots,
     /// The locks of transactions.
     pub(crate) locks: LockConnections,
+    /// Set when a scan has failed at storage.
+    pub(crate) scans_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
     /// Who waits to commit.
     pub(crate) commits: Commits,
     /// Delta rows that came with snapshots.
@@ -92,6 +94,7 @@ impl StorageClient {
             leader: Leader::new(nodes.clone()),
             snapshots: Snapshots::default(),
             locks: LockConnections::default(),
+            scans_paused_until: parking_lot::Mutex::default(),
             commits: Commits::default(),
             recent_rows: RecentRows::default(),
             reader: quire_kit::random::u128(),

@@ -66,5 +66,11 @@ mod page_queue;
 
 mod pages;
 
+mod scans;
+pub use scans::ScanReply;
+
+mod scan_share;
+pub use scan_share::ScanShare;
+
 #[cfg(test)]
 mod tests;

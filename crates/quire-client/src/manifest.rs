@@ -143,6 +143,23 @@ impl StorageClient {
         Ok(Some(Arc::new(TableView { next_row_id, segments, delta: rows.delta.clone(), deleted: rows.deleted.clone() })))
     }
 
+    /// Segments of a snapshot that another compute node has taken. `None` when storage has forgotten one of them.
+    pub async fn segments(&self, table: TableId, ids: &[SegmentId], lsn: Lsn) -> Result<Option<Arc<Segments>>, ClientError> {
+        let has_these = |view: &View| view.tables.get(&table).is_some_and(|rows| rows.segments.ids().eq(ids.iter().copied()));
+        let view = match self.known_view().filter(|view| view.lsn >= lsn || has_these(view)) {
+            Some(view) => view,
+            None => self.snapshot().await?,
+        };
+        let own = self.table(&view, table).await?.map(|rows| rows.segments.clone()).unwrap_or_default();
+        if own.iter().map(|segment| segment.id).eq(ids.iter().copied()) {
+            return Ok(Some(own));
+        }
+        let known: HashMap<SegmentId, &Arc<SegmentMeta>> = own.iter().map(|segment| (segment.id, segment)).collect();
+        let named = ids.iter().map(|id| Named { id: *id, rows: 0, bytes: 0, description: known.get(id).copied().cloned() });
+        let manifest = Manifest { named: named.collect(), ..Manifest::default() };
+        Ok(self.describe(lsn, table, &manifest).await?.cloned())
+    }
+
     /// Asks for the descriptions that are missing, unless somebody has meanwhile.
     async fn describe<'a>(&self, lsn: Lsn, table: TableId, manifest: &'a Manifest) -> Result<Option<&'a Arc<Segments>>, ClientError> {
         let _asking = manifest.asking.lock().await;

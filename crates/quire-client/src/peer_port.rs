@@ -1,5 +1,6 @@
-//! The peer port of a compute node or proxy. It carries the questions of other nodes, over gRPC, and the sessions that proxies relay.
+//! The peer port of a compute node or proxy. It carries the questions and tasks of other nodes, over gRPC, and the sessions that proxies relay.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,11 @@ use quire_proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::body::Body;
+use tonic::server::NamedService;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
+use tower::Service;
 
 /// A node sends its first bytes right after it has connected.
 const FIRST_BYTES: Duration = Duration::from_secs(10);
@@ -32,18 +36,32 @@ struct Questions {
     answer: Answer,
 }
 
-/// Serves the port until the receiver is dropped. The receiver gets the connections that carry sessions, whose token is still to be checked.
-pub fn serve_peers(listener: TcpListener, trust: Option<Arc<Trust>>, token: String, answer: Answer) -> mpsc::Receiver<Connection> {
+/// Serves the port until the process ends. The receiver gets the connections that carry sessions. For these, and for `tasks`, the token is
+/// still to be checked.
+pub fn serve_peers<S>(
+    listener: TcpListener,
+    trust: Option<Arc<Trust>>,
+    token: String,
+    answer: Answer,
+    tasks: S,
+) -> mpsc::Receiver<Connection>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible> + NamedService + Clone + Send + Sync + 'static,
+    S::Future: Send + 'static,
+{
     let ((calls, called), (sessions, relayed)) = (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
     let service = v1::peers_server::PeersServer::new(Questions { token, answer }).max_decoding_message_size(QUESTION_BYTES_MAX);
     task::spawn("peer calls", async move {
-        let mut server = Server::builder().http2_keepalive_interval(Some(FIRST_BYTES)).layer(Guard);
-        if let Err(error) = server.add_service(service).serve_with_incoming(ReceiverStream::new(called).map(Ok::<_, io::Error>)).await {
+        // A query has a call for each pair of a task's partition and a node, and none of them may wait for another to end.
+        let mut server = Server::builder().http2_keepalive_interval(Some(FIRST_BYTES)).max_concurrent_streams(u32::MAX).layer(Guard);
+        if let Err(error) =
+            server.add_service(service).add_service(tasks).serve_with_incoming(ReceiverStream::new(called).map(Ok::<_, io::Error>)).await
+        {
             tracing::warn!(%error, "the peer port answers no more questions");
         }
     });
     task::spawn("peer port", async move {
-        let mut incoming = quire_link::incoming(listener, trust).take_until(Box::pin(sessions.closed()));
+        let mut incoming = quire_link::incoming(listener, trust);
         while let Some(accepted) = incoming.next().await {
             match accepted {
                 Ok(connection) => drop(task::spawn("peer connection", sort(connection, calls.clone(), sessions.clone()))),

@@ -25,6 +25,13 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 /// After a refusal. A leader of an earlier version has no directory, and logs each call.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+/// While a call is open, a silent connection is tested so often.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// What one call may send ahead of its reader.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// The most that HTTP/2 allows: calls that are not read yet must not use up the window of those that are.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+const FRAME_BYTES_MAX: u32 = 256 << 10;
 
 /// A compute node or a proxy. `proto/peers.proto` describes the fields.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -105,7 +112,8 @@ pub struct Peers {
     known: watch::Sender<Arc<[Peer]>>,
     /// Triggered by the first answer to a report, or by its refusal.
     has_reported: Shutdown,
-    channels: Mutex<HashMap<u64, Channel>>,
+    /// By node, and by whether the channel carries tasks: their rows would hold up a cancel.
+    channels: Mutex<HashMap<(u64, bool), Channel>>,
 }
 
 impl Peers {
@@ -152,7 +160,7 @@ impl Peers {
                     (known, is_refused) = (Some(reply.digest), false);
                     reply.totals.iter().for_each(|totals| inherit(totals));
                     let nodes = self.merged(reply);
-                    self.channels.lock().retain(|id, _| nodes.iter().any(|node| node.id == *id));
+                    self.channels.lock().retain(|(id, _), _| nodes.iter().any(|node| node.id == *id));
                     self.known.send_replace(nodes);
                     self.has_reported.trigger();
                 }
@@ -221,18 +229,33 @@ impl Peers {
 
     /// Puts a question to another node. The error is the reason in words.
     pub async fn ask(&self, peer: &Peer, question: Bytes) -> Result<Bytes, String> {
-        let mut client = PeersClient::new(self.channel(peer)?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut client = PeersClient::new(self.channel((peer.id, false), &peer.address)?).max_decoding_message_size(MESSAGE_BYTES_MAX);
         match clock::timeout(DEADLINE, client.ask(v1::AskRequest { token: peer.token.clone(), question })).await {
             Ok(reply) => reply.map(|reply| reply.into_inner().answer).map_err(|status| reason(&peer.address, &status)),
             Err(_) => Err(format!("{}: no answer within {} s", peer.address, DEADLINE.as_secs())),
         }
     }
 
-    fn channel(&self, peer: &Peer) -> Result<Channel, String> {
-        let endpoint = Endpoint::from_shared(format!("http://{}", peer.address)).map_err(|error| format!("{}: {error}", peer.address))?;
+    /// The channel for tasks of distributed queries. Its calls fail within four seconds when the node hangs.
+    pub fn task_channel(&self, node: u64, address: &str) -> Result<Channel, String> {
+        self.channel((node, true), address)
+    }
+
+    fn channel(&self, key: (u64, bool), address: &str) -> Result<Channel, String> {
+        if let Some(channel) = self.channels.lock().get(&key) {
+            return Ok(channel.clone());
+        }
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
+        let endpoint = endpoint
+            .connect_timeout(DEADLINE)
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(DEADLINE)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES_MAX);
         let _serving = quire_kit::threads::serving();
-        let dial = || quire_link::dial_peer(&endpoint.connect_timeout(DEADLINE).tcp_nodelay(true), self.trust.clone());
-        Ok(self.channels.lock().entry(peer.id).or_insert_with(dial).clone())
+        Ok(self.channels.lock().entry(key).or_insert_with(|| quire_link::dial_peer(&endpoint, self.trust.clone())).clone())
     }
 
     /// A connection to the peer port at an address, for one client's session.

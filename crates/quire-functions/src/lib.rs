@@ -14,3 +14,6 @@ pub mod functions;
 mod json;
 pub mod terms;
 pub mod values;
+
+mod sqlstates;
+pub use sqlstates::lasting;

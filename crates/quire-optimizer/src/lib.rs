@@ -73,6 +73,9 @@ pub use ordered_grouping::LeafInOrder;
 mod ordered_bytes;
 pub use ordered_bytes::ordered_bytes;
 
+mod marker;
+pub use marker::Marker;
+
 mod recursion;
 pub use recursion::{EqualBy, Recursion, is_recursion};
 

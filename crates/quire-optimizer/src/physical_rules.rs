@@ -1,7 +1,7 @@
 //! Which of the physical rules run, and in which order: DataFusion's and ours.
 
 mod kept_order;
-mod known_order;
+pub(crate) mod known_order;
 mod limited_groups;
 mod limited_windows;
 mod merge_keys;

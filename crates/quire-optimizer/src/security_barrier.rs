@@ -138,7 +138,7 @@ impl ExtensionPlanner for GuardPlanner {
 /// Gives its input's rows in their order, and lets neither filters nor projections through: what an operator does unless it says otherwise.
 #[derive(Debug)]
 pub(crate) struct GuardExec {
-    input: Arc<dyn ExecutionPlan>,
+    pub(crate) input: Arc<dyn ExecutionPlan>,
 }
 
 impl DisplayAs for GuardExec {

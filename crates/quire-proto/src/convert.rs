@@ -936,6 +936,7 @@ mod index_form;
 mod inheritance;
 mod lock;
 mod policies;
+mod row_filter;
 mod sequence;
 mod trigger;
 mod user_type;

@@ -17,6 +17,8 @@ pub struct ScanCounters {
     pub segments_pruned: AtomicU64,
     /// Row groups of which no row survived the predicates, so that the remaining columns were never read.
     pub row_groups_filtered: AtomicU64,
+    /// Row groups of which storage sent some rows in place of pages.
+    pub row_groups_pushed: AtomicU64,
     /// Rows looked at.
     pub rows_scanned: AtomicU64,
     /// Rows that the order of an indexed column found; of their row groups no others are looked at.
@@ -75,13 +77,14 @@ impl ScanCounters {
     }
 
     /// Every counter with the name it is shown under.
-    pub fn all(&self) -> [(&'static str, u64); 17] {
+    pub fn all(&self) -> [(&'static str, u64); 18] {
         let read = |c: &AtomicU64| c.load(Ordering::Relaxed);
         [
             ("row_groups", read(&self.row_groups)),
             ("row_groups_pruned", read(&self.row_groups_pruned)),
             ("segments_pruned", read(&self.segments_pruned)),
             ("row_groups_filtered", read(&self.row_groups_filtered)),
+            ("row_groups_pushed", read(&self.row_groups_pushed)),
             ("rows_scanned", read(&self.rows_scanned)),
             ("rows_by_index", read(&self.rows_by_index)),
             ("rows_filtered", read(&self.rows_filtered)),

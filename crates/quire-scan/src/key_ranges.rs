@@ -87,7 +87,9 @@ impl KeyRanges {
     /// The ranges of what a scan reads. `None` when there are none: when segments are not sorted by the column; when there are many strays;
     /// when a key may be NULL, or is no whole number, date or time; and with a limit, which takes whatever rows come first.
     pub fn of(spec: &ScanSpec, source: &dyn ColumnSource) -> Result<Option<KeyRanges>, ScanError> {
-        let Some(column) = KeyRanges::column_of(&spec.table).filter(|_| spec.limit.is_none()) else { return Ok(None) };
+        let Some(column) = KeyRanges::column_of(&spec.table).filter(|_| spec.limit.is_none() && spec.share.is_none()) else {
+            return Ok(None);
+        };
         let Some(groups) = row_groups(spec, spec.table.columns[column].id, source)? else { return Ok(None) };
         let row_groups = groups.len();
         let (in_order, strays) = follow_each_other(groups);

@@ -10,22 +10,24 @@
 //! compares a column that an index begins with, and the order of its page finds few rows, only these are looked at; likewise
 //! where only the [`FirstRows`] in that order are wanted. A few values of a unique key are read by a [`KeyReader`], without whole pages. Where the keys of a
 //! join's other side are known ([`BuildKeys`]), they stand for the join's filter. Who wants rows in the order of the clustering key has
-//! partitions take [`KeyRanges`] instead of morsels.
+//! partitions take [`KeyRanges`] instead of morsels. With [`Pushdown`], storage filters the row groups that are in no cache.
 #![forbid(unsafe_code)]
 
 mod source;
-pub use source::{ColumnSource, KeyRead, KeyReader, RowFinder, ScanError, TakenMember, Tier};
+pub use source::{ColumnSource, Filtered, KeyRead, KeyReader, PageUse, RowFinder, ScanError, TakenMember, Tier};
 
 mod order;
 pub use order::Order;
 
 mod spec;
-pub use spec::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows, Predicate, ScanSpec, row_id_field};
+pub use spec::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows, Predicate, Pushdown, ScanSpec, row_id_field};
 
 mod counters;
 pub use counters::ScanCounters;
 
 mod branches;
+
+mod conditions;
 
 mod build_keys;
 pub use build_keys::BuildKeys;

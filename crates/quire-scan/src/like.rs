@@ -36,6 +36,11 @@ pub(crate) fn with_patterns(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn Physi
     Ok(replaced?.data)
 }
 
+/// The LIKE that an expression is, or stands for.
+pub(crate) fn like_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&LikeExpr> {
+    expr.downcast_ref::<Matches>().map_or(expr, |matches| &matches.like).downcast_ref()
+}
+
 /// What a string must have: a beginning, texts behind that in their order, and an end behind those.
 #[derive(Clone, Debug)]
 struct Pattern {

@@ -35,6 +35,7 @@ mod documents;
 mod first_rows;
 mod member_bounds;
 mod prefetch;
+mod pushdown;
 #[cfg(test)]
 mod tests;
 mod unordered_rows;
@@ -43,6 +44,7 @@ use documents::ByParts;
 pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
 use prefetch::Ahead;
+use pushdown::Pushed;
 use unordered_rows::Strays;
 
 /// Strays that a stream keeps when a range ends, at most, to give them with the next one's rows.
@@ -74,6 +76,7 @@ pub struct Scan {
     /// The next morsel to take, or the next range of the key.
     next: AtomicUsize,
     ahead: Ahead,
+    pushed: Option<Pushed>,
     /// Pages that this scan has moved and counted: segment, row group and position of the column. Who reads one that was prefetched finds it
     /// in memory, but that is not where it came from.
     moved: Mutex<HashSet<(SegmentId, usize, usize)>>,
@@ -164,6 +167,7 @@ impl Scan {
             spared: documents::spared(&spec, &by_parts),
             member_bounds: MemberBounds::of(&spec, &by_parts)?,
             by_parts,
+            pushed: Pushed::of(&spec),
             spec,
             source,
             counters,
@@ -336,7 +340,13 @@ pub async fn undeleted_rows(
 
 /// What there is to read.
 fn all_morsels(spec: &ScanSpec) -> Vec<Morsel> {
-    let row_groups = spec.segments().flat_map(Morsel::row_groups);
+    let is_in_share = |morsel: &Morsel| match (morsel, &spec.share) {
+        (Morsel::RowGroup { segment, row_group, .. }, Some(share)) => {
+            share.contains(&(segment.id, *row_group)) || spec.own.segments.iter().any(|own| own.id == segment.id)
+        }
+        _ => true,
+    };
+    let row_groups = spec.segments().flat_map(Morsel::row_groups).filter(is_in_share);
     let beside = spec.rows().map(|(first, rows)| Morsel::Rows { rows: rows.clone(), first, positions: None });
     let mut morsels: Vec<Morsel> = row_groups.chain(beside).collect();
     if let Some(first) = &spec.first {
@@ -459,6 +469,11 @@ impl Reader {
         if let Some(sought) = scan.sought_keys(segment, row_group, part)? {
             return Box::pin(self.by_keys(sought, segment, (row_group, first_row))).await;
         }
+        if scan.pushed.is_some()
+            && let Some(found) = scan.pushed_rows(&Morsel::RowGroup { segment: segment.clone(), row_group, first_row, part }).await
+        {
+            return Box::pin(self.give_pushed((segment, row_group, first_row), found)).await;
+        }
         let mut columns = HashMap::with_capacity(scan.filter_columns.len() + scan.payload_columns.len());
         let wanted = scan.positions(segment, row_group, part, &mut columns).await?;
         if wanted.is_empty() {
@@ -491,6 +506,11 @@ impl Reader {
             return Ok(());
         }
         scan.survived_row_groups.fetch_add(1, Ordering::Relaxed);
+        if scan.pushed.is_some()
+            && let Some(found) = Box::pin(scan.late_rows(segment, row_group, &slices)).await
+        {
+            return Box::pin(self.give_late((segment, row_group, first_row), found, &mut columns)).await;
+        }
         scan.read_results(segment, row_group, left, &mut columns).await?;
         scan.counters.touched(scan.payload_columns.iter().filter_map(|index| columns.get(index)), left, rows);
         if scan.row_ids && !scan.row_ids_filter {

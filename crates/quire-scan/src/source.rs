@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, UInt32Array};
 use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use async_trait::async_trait;
@@ -10,7 +10,7 @@ use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
 use quire_segment::Member;
 use quire_types::json::Told;
-use quire_types::{ColumnDef, ColumnId, PageError, SegmentMeta, TableDef};
+use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, SegmentMeta, TableDef};
 
 use crate::{Order, ScanCounters};
 
@@ -23,6 +23,34 @@ pub enum Tier {
     Disk,
     /// Fetched from another node.
     Remote,
+}
+
+/// What a node has had of a page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageUse {
+    /// Nothing.
+    New,
+    /// Storage has sent some of its rows.
+    Filtered,
+    /// It is in a cache.
+    Cached,
+}
+
+/// Storage's answer to a [`RowFilter`].
+pub enum Filtered {
+    /// The rows.
+    Rows {
+        /// Their positions in the row group.
+        positions: UInt32Array,
+        /// The filter's columns; none if there is no row.
+        columns: Vec<ArrayRef>,
+        /// What came over the network.
+        moved_bytes: u64,
+    },
+    /// The filter leaves too many rows.
+    TooMany,
+    /// Storage has not filtered the row group.
+    Declined,
 }
 
 /// Why a scan stopped.
@@ -139,6 +167,16 @@ pub trait ColumnSource: Send + Sync + 'static {
     /// The whole column of one row group; a column the segment does not have is all its `missing`.
     /// `bytes` is what moved between tiers for it, 0 from memory.
     async fn column(&self, segment: &Arc<SegmentMeta>, row_group: usize, column: &ColumnDef) -> Result<(ArrayRef, Tier, u64), ScanError>;
+
+    /// What this node has had of a page.
+    fn page_use(&self, _page: PageId) -> PageUse {
+        PageUse::Cached
+    }
+
+    /// Has storage filter a row group.
+    async fn filtered(&self, _filter: &RowFilter) -> Filtered {
+        Filtered::Declined
+    }
 
     /// Row ids of one row group that keeps them in the hidden column, as Int64.
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError>;

@@ -1,5 +1,6 @@
 //! `ScanSpec`: the rows, columns and predicates of a scan.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::{Array, new_null_array};
@@ -13,7 +14,7 @@ use datafusion_physical_expr::expressions::{Column, lit};
 use datafusion_physical_expr::utils::{collect_columns, reassign_expr_columns};
 use datafusion_physical_expr::{DynamicFilterTracking, PhysicalExpr, ScalarFunctionExpr};
 use datafusion_physical_expr_common::physical_expr::snapshot_generation;
-use quire_types::{Datum, RowId, RowSet, SegmentMeta, TableDef, TableView};
+use quire_types::{Datum, RowId, RowSet, SegmentId, SegmentMeta, TableDef, TableView, TopRows};
 
 use crate::like::with_patterns;
 use crate::{BuildKeys, FirstRows, KeyRanges, Part};
@@ -75,6 +76,24 @@ pub struct ScanSpec {
     pub ordered: Option<Arc<KeyRanges>>,
     /// When rows that come after so many others in the order of a column need not be given. Never with `ordered` or `limit`.
     pub first: Option<FirstRows>,
+    /// Likewise for storage, which needs no index for it. The column is a position in the table.
+    pub top: Option<TopRows>,
+    /// Whether storage filters row groups.
+    pub pushdown: Pushdown,
+    /// The row groups of `view` that this node reads, by their segments and ordinals, when other nodes read the rest. Never with `ordered`.
+    pub share: Option<Arc<HashSet<(SegmentId, usize)>>>,
+}
+
+/// When storage filters a row group, in place of sending its pages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Pushdown {
+    /// Never.
+    #[default]
+    Off,
+    /// When the pages are large and wanted for the first time, for as long as few rows are left.
+    Auto,
+    /// Whenever it can.
+    Always,
 }
 
 /// What the names of users' functions begin with in a plan.

@@ -44,6 +44,9 @@ pub use missing::{missing_datum, missing_values};
 mod rows;
 pub use rows::{RowDecoder, encode_rows};
 
+mod selection;
+pub use selection::{is_selectable, selected_rows};
+
 mod packed;
 pub use packed::{pack, unpack};
 

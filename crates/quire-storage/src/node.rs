@@ -48,6 +48,7 @@ use crate::rpc::locks::LockService;
 use crate::rpc::members::MembersService;
 use crate::rpc::pages::PageService;
 use crate::rpc::raft::RaftService;
+use crate::rpc::scans::Scans;
 use crate::rpc::storage::{Guards, StorageService};
 use crate::seal::{Sealer, run_sealer};
 use crate::space::Space;
@@ -160,9 +161,10 @@ impl StorageNode {
             objects: objects.clone(),
             window: options.keep.objects(),
         });
-        let term = replica.clone();
+        let (term, viewed) = (replica.clone(), replica.clone());
+        let scans = Scans::new(Box::new(move || viewed.view()));
         let pages = Arc::new(pages);
-        let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())));
+        let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())), scans);
         let heard = Arc::new(Heard::default());
         let raft_service = RaftService {
             raft: raft.clone(),

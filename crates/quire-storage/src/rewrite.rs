@@ -29,17 +29,18 @@ pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut
     filter_record_batch(&rows, &live)
 }
 
-/// Sorts rows by the clustering key and encodes them, a full segment at a time; none makes no segment.
+/// Sorts rows by the clustering key and encodes them, a full segment at a time, or in so many `parts`; none makes no segment.
 pub(crate) fn encode(
     def: &TableDef,
     rows: RecordBatch,
-    term: Term,
+    (term, parts): (Term, usize),
     mut segment_id: impl FnMut() -> u64,
 ) -> Result<Vec<(SegmentMeta, Bytes)>, SegmentError> {
     let (rows, _) = quire_segment::sort_by_clustering(def, rows)?;
     let mut segments = Vec::new();
-    for start in (0..rows.num_rows()).step_by(SEGMENT_ROWS) {
-        let part = rows.slice(start, SEGMENT_ROWS.min(rows.num_rows() - start));
+    let step = rows.num_rows().div_ceil(parts).clamp(1, SEGMENT_ROWS);
+    for start in (0..rows.num_rows()).step_by(step) {
+        let part = rows.slice(start, step.min(rows.num_rows() - start));
         let encoded = quire_segment::encode(def, &part, SegmentId(segment_id()), EncodeOptions { row_ids: true })?;
         segments.push((SegmentMeta { term, ..encoded.meta }, encoded.bytes));
     }

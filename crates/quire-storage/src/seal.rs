@@ -43,6 +43,8 @@ pub struct SealOptions {
     pub age_max: Duration,
     /// How often to look.
     pub tick: Duration,
+    /// Into how many segments a seal cuts its rows. Tests of distributed queries ask for several.
+    pub parts: usize,
 }
 
 impl Default for SealOptions {
@@ -53,6 +55,7 @@ impl Default for SealOptions {
             batches_max: 1024,
             age_max: Duration::from_secs(60),
             tick: Duration::from_millis(100),
+            parts: 1,
         }
     }
 }
@@ -246,11 +249,11 @@ impl Sealer {
 
     /// Reads, sorts and encodes delta batches, off the runtime's threads.
     async fn encode(&self, def: &Arc<TableDef>, chosen: Vec<DeltaMeta>, deleted: RowSet, term: Term) -> Result<rows::Encoded, SealError> {
-        let (replica, def) = (self.replica.clone(), def.clone());
+        let (replica, def, parts) = (self.replica.clone(), def.clone(), self.options.parts);
         task::blocking(move || {
             let encoded = replica.deltas(def.id, &chosen)?.ok_or(SealError::Gone(def.id))?;
             let batches: Vec<(DeltaMeta, Bytes)> = chosen.into_iter().zip(encoded).collect();
-            rows::encode(&def, &batches, &deleted, term, random::u64)
+            rows::encode(&def, &batches, &deleted, (term, parts), random::u64)
         })
         .await
     }

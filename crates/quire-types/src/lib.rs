@@ -109,6 +109,9 @@ pub use row_bitmaps::row_bitmap;
 mod row_set;
 pub use row_set::RowSet;
 
+mod row_filter;
+pub use row_filter::{CONDITION_VALUES_MAX, CONDITIONS_MAX, Condition, RowFilter, Selection, Test, TopRows};
+
 mod delta;
 pub use delta::{Delta, DeltaMeta};
 

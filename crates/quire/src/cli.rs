@@ -139,6 +139,9 @@ pub(crate) struct Seal {
     /// Age at which rows become a segment, however few
     #[arg(long, env = "QUIRE_SEAL_AGE", value_name = "TIME", default_value = "60s", value_parser = duration)]
     pub(crate) seal_age: Duration,
+    /// For tests: each seal makes so many segments
+    #[arg(long, hide = true, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..8))]
+    pub(crate) seal_parts: u8,
 }
 
 /// What storage keeps, and when commits wait for it.

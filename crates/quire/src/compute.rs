@@ -111,7 +111,8 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     // Storage need not be there yet.
     task::spawn("look for passwords", access::warn_if_open(access.clone(), engine.clone(), address));
     let answering = engine.clone();
-    let relayed = quire_client::serve_peers(peer_listener, trust, node.token, Box::new(move |question| answering.answer(question)));
+    let answer = Box::new(move |question: &[u8]| answering.answer(question));
+    let relayed = quire_client::serve_peers(peer_listener, trust, node.token, answer, engine.task_port());
     let connections_max = memory.max_connections as usize;
     let pg = PgOptions { connections_max, startup_timeout: STARTUP_TIMEOUT, own_address: reachable(peer_address), proxy };
     let stop = Stop::default();
@@ -121,8 +122,15 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let (reporting, steps) = (engine.clone(), stop.clone());
     let door = task::spawn("postgres port", async move {
         let stopping = stop_in_steps(&reporting, &steps, signals, linger, serving.drain_timeout);
+        let serving = async {
+            server.serve(listener, relayed).await;
+            tokio::select! {
+                () = reporting.tasks_ended() => {}
+                () = steps.abandon.triggered() => {}
+            }
+        };
         tokio::select! {
-            () = server.serve(listener, relayed) => {}
+            () = serving => {}
             _ = futures::future::join(reporting.keep_reporting(), stopping) => {}
         }
         reporting.leave().await;

@@ -114,7 +114,9 @@ impl Supervised {
 }
 
 pub(crate) fn seal_options(seal: Seal) -> SealOptions {
-    SealOptions { rows_max: seal.seal_rows, age_max: seal.seal_age, ..SealOptions::default() }
+    let usual = SealOptions::default();
+    let tick = usual.tick.min(seal.seal_age).max(std::time::Duration::from_millis(1));
+    SealOptions { rows_max: seal.seal_rows, age_max: seal.seal_age, tick, parts: seal.seal_parts.into(), ..usual }
 }
 
 pub(crate) fn keep_options(upkeep: Upkeep) -> KeepOptions {

@@ -379,6 +379,10 @@ impl v1::storage_server::Storage for Service {
 impl v1::pages_server::Pages for Service {
     type ReadPagesStream = Replies<v1::ReadPagesReply>;
 
+    async fn scan(&self, _: Request<v1::ScanRequest>) -> Result<Response<v1::ScanReply>, Status> {
+        Err(Status::unimplemented("as an earlier version"))
+    }
+
     async fn upload(&self, request: Request<Streaming<v1::UploadRequest>>) -> Result<Response<v1::UploadReply>, Status> {
         if self.0.faulty(Fault::FailUploads) {
             return Err(Status::unavailable("broken"));

@@ -18,7 +18,7 @@ use quire_types::{Catalog, SqlType, TIMETZ_BYTES, UserTypes};
 use super::calendar::{DAY, SECOND, to_local};
 use super::native::sql_error;
 use super::overloads::{Function, Gives, Kind, form};
-use super::result_limits::Memory;
+use super::result_limits::count_memory_in;
 use super::session_config::in_configuration;
 use crate::values::ObjectNames;
 use crate::values::datetime::abbreviation_at;
@@ -172,13 +172,13 @@ pub fn register_moments(context: &SessionContext, moments: &Moments, types: &InT
         ("current_time", &[], SqlType::Timetz, Since::Transaction),
         ("current_date", &[], SqlType::Date, Since::Transaction),
     ];
-    let memory = Memory(context.runtime_env().memory_pool.clone());
+    let memory = context.runtime_env().memory_pool.clone();
     let state = context.state_ref();
     let mut state = state.write();
-    let extensions = &mut state.config_mut().options_mut().extensions;
-    extensions.insert(moments.clone());
-    extensions.insert(types.clone());
-    extensions.insert(memory);
+    let options = state.config_mut().options_mut();
+    options.extensions.insert(moments.clone());
+    options.extensions.insert(types.clone());
+    count_memory_in(options, memory);
     drop(state);
     for (name, aliases, ty, since) in functions {
         let signature = match name {

@@ -44,6 +44,7 @@ pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
 mod column_builders;
 mod overloads;
 mod result_limits;
+pub use result_limits::count_memory_in;
 
 mod calendar;
 mod clock;
@@ -202,6 +203,16 @@ impl Default for Functions {
 }
 
 impl Functions {
+    /// The scalar functions.
+    pub fn scalar(&self) -> &[ScalarUDF] {
+        &self.scalar
+    }
+
+    /// The aggregates.
+    pub fn aggregate(&self) -> &[AggregateUDF] {
+        &self.aggregate
+    }
+
     /// Adds them to a state. For every state anew: one that is made from another has its functions in no order, and a function of the
     /// planner that has one of our names for an alias may have come back under it.
     pub fn register(&self, context: &SessionContext) {

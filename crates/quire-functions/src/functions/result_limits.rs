@@ -94,6 +94,11 @@ pub(super) struct Memory(pub(super) Arc<dyn MemoryPool>);
 
 in_configuration!(Memory, "quire_memory");
 
+/// Has the functions that run with these options count large results in a pool.
+pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
+    options.extensions.insert(Memory(pool));
+}
+
 /// What a call takes of that memory while it makes its result. What it gives away then is counted by who keeps it.
 pub(super) struct Room<'a> {
     memory: Option<&'a Memory>,

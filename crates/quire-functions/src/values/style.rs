@@ -2,7 +2,7 @@
 //! `bytea_output`.
 
 /// The form of dates and timestamps.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum DateForm {
     #[default]
     Iso,
@@ -12,7 +12,7 @@ pub enum DateForm {
 }
 
 /// Which number of a date comes first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum DateOrder {
     #[default]
     Mdy,
@@ -21,7 +21,7 @@ pub enum DateOrder {
 }
 
 /// The form of intervals.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum IntervalForm {
     #[default]
     Postgres,
@@ -31,7 +31,7 @@ pub enum IntervalForm {
 }
 
 /// The form of bytea.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum BytesForm {
     #[default]
     Hex,
@@ -39,7 +39,7 @@ pub enum BytesForm {
 }
 
 /// What a session's settings say of the text forms of values. The default is what Postgres' parameters are without SET.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Style {
     /// `datestyle`, both halves.
     pub dates: DateForm,

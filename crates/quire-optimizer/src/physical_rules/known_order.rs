@@ -249,8 +249,8 @@ fn is_sliding(function: &Arc<dyn WindowExpr>) -> bool {
 }
 
 /// What is not to be known.
-#[derive(Clone, Copy, Debug)]
-enum Hidden {
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) enum Hidden {
     /// That columns are constant.
     Constants,
     /// That columns which are not constant are equal.
@@ -307,6 +307,15 @@ fn is_constant(known: &EquivalenceProperties, class: &EquivalenceClass) -> bool 
 /// Whether an operator gives its input's rows, and stands there only to hide what is known of them.
 pub fn is_less_known(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<LessKnownExec>()
+}
+
+/// What the operator hides, if it is such a one.
+pub(crate) fn hidden_by(plan: &dyn ExecutionPlan) -> Option<Hidden> {
+    plan.downcast_ref::<LessKnownExec>().map(|less| less.hidden)
+}
+
+pub(crate) fn hiding(input: Arc<dyn ExecutionPlan>, hidden: Hidden) -> Result<Arc<dyn ExecutionPlan>> {
+    Ok(Arc::new(LessKnownExec::new(input, hidden)?))
 }
 
 /// Gives its input's rows.

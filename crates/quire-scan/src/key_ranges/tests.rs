@@ -167,6 +167,9 @@ impl Segments {
             tabulated: true,
             ordered: None,
             first: None,
+            top: None,
+            pushdown: crate::Pushdown::Off,
+            share: None,
         }
     }
 

@@ -88,7 +88,7 @@ impl Scan {
     }
 
     /// The row ids at some positions of a row group.
-    async fn ids_at(
+    pub(super) async fn ids_at(
         &self,
         segment: &Arc<SegmentMeta>,
         row_group: usize,

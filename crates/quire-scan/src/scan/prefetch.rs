@@ -115,7 +115,7 @@ impl Scan {
 
     /// Whether pages are being moved from far away: one has come, or one of morsel `at` would have to.
     fn is_far(&self, at: usize) -> bool {
-        if self.counters.pages_remote.load(Ordering::Relaxed) > 0 {
+        if self.counters.bytes_remote.load(Ordering::Relaxed) > 0 {
             return true;
         }
         let Some(Morsel::RowGroup { segment, row_group, .. }) = self.morsels.get(at) else { return false };
@@ -170,8 +170,28 @@ impl Scan {
         }
     }
 
-    /// Requests pages of at most so many bytes that are not in memory.
+    /// Requests pages of at most so many bytes that are not in memory, or has storage filter them.
     fn request(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
+        let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(()) };
+        let is_absent = |index: &usize| self.source.resident(segment, *row_group, self.column(*index)).is_none();
+        if self.pushed.is_none() || !columns.iter().any(is_absent) {
+            return self.request_pages(morsel, columns, bytes_max);
+        }
+        if self.is_pruned(segment, *row_group)? || self.sought_keys(segment, *row_group, *part)?.is_some() || self.is_pushed(morsel) {
+            return Ok(());
+        }
+        let late = self.late_columns(segment, *row_group);
+        self.request_pages(morsel, &columns.iter().copied().filter(|index| !late.contains(index)).collect::<Vec<_>>(), bytes_max)
+    }
+
+    /// Requests the pages of a row group that storage has not filtered after all.
+    pub(super) fn prefetch_instead(self: &Arc<Self>, morsel: &Morsel) {
+        if let Err(error) = self.request_pages(morsel, &[self.filter_columns.as_slice(), &self.payload_columns].concat(), u32::MAX) {
+            tracing::debug!(%error, "prefetch failed");
+        }
+    }
+
+    fn request_pages(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
         let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(()) };
         let bytes_of = |column: &ColumnDef| segment.page_read(*row_group, column.id).map_or(0, |read| read.length);
         let is_resident = |column: &ColumnDef| self.source.resident(segment, *row_group, column).is_some();

@@ -221,6 +221,9 @@ impl Rows {
             tabulated,
             ordered: None,
             first: None,
+            top: None,
+            pushdown: crate::Pushdown::Off,
+            share: None,
         };
         let counters = Arc::new(ScanCounters::default());
         let scan = Scan::new(spec, filters, Arc::new(source), counters.clone()).unwrap();
@@ -420,6 +423,9 @@ async fn asked_for(filters: Vec<Arc<dyn PhysicalExpr>>, limit: Option<usize>, fa
         tabulated: false,
         ordered: None,
         first: None,
+        top: None,
+        pushdown: crate::Pushdown::Off,
+        share: None,
     };
     let scan = Scan::new(spec, filters, source.clone(), Arc::default()).unwrap();
     let mut stream = (!matches!(reading, Reading::Unread)).then(|| Box::pin(scan.partition()));

@@ -91,6 +91,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         Kind::Bool,
         "Groups that come one after the other, and few groups of short strings, need no hash table.",
     ),
+    p("quire.distribute", "auto", Kind::OneOf(&["auto", "off", "always"]), "When a query runs on all compute nodes of its group."),
     p("quire.explain_operators", "off", Kind::Bool, "EXPLAIN shows every operator of the engine, in the place of PostgreSQL's nodes."),
     Parameter {
         context: Context::Backend,
@@ -108,6 +109,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         Kind::Bool,
         "Sequences with CACHE 1 give values in order across compute nodes, at a commit for each call.",
     ),
+    p("quire.pushdown", "auto", Kind::OneOf(&["auto", "off", "always"]), "When storage filters rows in place of sending their pages."),
     p("quire.semi_join_pushdown", "on", Kind::Bool, "IN and EXISTS filter a relation before it is joined."),
     p("quire.shared_subplans", "on", Kind::Bool, "A part that occurs twice in a query is computed once."),
     p("quire.tabulated_conditions", "on", Kind::Bool, "Scans remember the answers of joins' conditions."),

@@ -11,6 +11,7 @@ use quire_functions::encodings::Encoding;
 use quire_functions::values::{BytesForm, Home, IntervalForm, Style};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
+use quire_scan::Pushdown;
 use quire_types::{DatabaseDef, Isolation};
 
 use crate::SqlError;
@@ -52,6 +53,7 @@ pub(crate) struct Settings {
 #[derive(Debug)]
 pub(crate) struct InForce {
     pub(crate) planning: Arc<Planning>,
+    pub(crate) distribute: Distribute,
     /// `statement_timeout`, when set.
     pub(crate) statement_timeout: Option<Duration>,
     /// `lock_timeout`, when set.
@@ -99,6 +101,16 @@ pub(crate) struct Planning {
     pub(crate) batch_rows: Option<ConfigNonZeroUsize>,
     /// `quire.hash_joins`.
     pub(crate) hash_joins: bool,
+    /// `quire.pushdown`.
+    pub(crate) pushdown: Pushdown,
+}
+
+/// The values of `quire.distribute`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Distribute {
+    Auto,
+    Off,
+    Always,
 }
 
 /// The parameters of a session that moves to another node.
@@ -200,8 +212,18 @@ impl Settings {
                 target_partitions: self.target_partitions(),
                 batch_rows: self.get("quire.batch_rows").ok().and_then(|rows| rows.parse().ok()),
                 hash_joins: self.get("quire.hash_joins").is_ok_and(|value| value == "on"),
+                pushdown: match self.get("quire.pushdown").as_deref() {
+                    Ok("off") => Pushdown::Off,
+                    Ok("always") => Pushdown::Always,
+                    _ => Pushdown::Auto,
+                },
             };
             Arc::new(InForce {
+                distribute: match self.get("quire.distribute").as_deref() {
+                    Ok("off") => Distribute::Off,
+                    Ok("always") => Distribute::Always,
+                    _ => Distribute::Auto,
+                },
                 planning: Arc::new(planning),
                 statement_timeout: self.duration("statement_timeout"),
                 lock_timeout: self.duration("lock_timeout"),

@@ -155,7 +155,7 @@ impl StatementContext {
             let rows = self.insert_query(&table, targets, query, "INSERT", transaction).await?;
             return Ok(Written::rows("INSERT", rows));
         }
-        let (plan, mut stream) = self.start(&query, transaction).await?;
+        let (plan, mut stream) = Box::pin(self.start_distributed(&query, transaction)).await?;
         self.work.plan = Some(plan);
         let mut rows = vec![];
         while let Some(batch) = stream.next().await {
@@ -243,7 +243,7 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<u64, SqlError> {
         transaction.check_writable(what)?;
-        let (plan, mut stream) = self.start(&query, transaction).await?;
+        let (plan, mut stream) = Box::pin(self.start_distributed(&query, transaction)).await?;
         let mut sink = self.row_sink(table, what, transaction).await?;
         self.work.plan = Some(plan);
         while let Some(batch) = stream.next().await {

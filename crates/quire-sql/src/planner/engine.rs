@@ -38,6 +38,8 @@ pub struct Engine {
     pub(crate) references: References,
     pub(crate) open_sessions: Arc<OpenSessions>,
     pub(crate) peers: Arc<Peers>,
+    /// This node in distributed queries.
+    pub(crate) tasks: Arc<quire_distributed::Node>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) memory_limit_bytes: u64,
     pub(crate) databases: DatabaseViews,

@@ -70,7 +70,7 @@ pub(crate) trait RunFunctions: Send + Sync {
 
 /// Whether a plan calls a function that may change something, or that sees what others of the statement change. Advisory locks count:
 /// they must be taken before the statement's transaction ends.
-fn calls_functions(plan: &LogicalPlan) -> bool {
+pub(super) fn calls_functions(plan: &LogicalPlan) -> bool {
     let is_call = |expr: &Expr| match expr {
         Expr::ScalarFunction(call) if is_advisory(call.func.name()) => true,
         Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<UserFunction>().is_some_and(UserFunction::is_volatile),

@@ -283,11 +283,15 @@ pub(crate) async fn start_result(
     context: &SessionContext,
     query: &Query,
 ) -> Result<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream), SqlError> {
-    let (state, session, plan) = (context.state(), context.state_weak_ref(), query.plan.clone());
-    let planned = threads::apart("plan", async move { physical_plan(&state, &session, &plan).await });
-    let (physical, _) = planned.await?;
+    let physical = physical(context, query).await?;
     let stream = run(context, query, physical.clone())?;
     Ok((physical, stream))
+}
+
+/// Optimizes a plan.
+pub(super) fn physical(context: &SessionContext, query: &Query) -> Apart<Result<Arc<dyn ExecutionPlan>, SqlError>> {
+    let (state, session, plan) = (context.state(), context.state_weak_ref(), query.plan.clone());
+    threads::apart("plan", async move { Ok(physical_plan(&state, &session, &plan).await?.0) })
 }
 
 /// The same rows, made where a session need not wait for the next ones to stop.

@@ -22,6 +22,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use futures::{StreamExt, TryStreamExt, stream};
+use quire_distributed::local_plan;
 use quire_kit::{clock, threads};
 use quire_optimizer::contains_expression;
 
@@ -75,7 +76,7 @@ pub(super) fn run(
     let Some(applicant) = task.session_config().get_extension::<Applicant>() else { return union_order::execute(physical, task) };
     let (admission, cell) = (applicant.admission.clone(), applicant.cell.clone());
     let run = Run { context: context.clone(), plan: plan.clone(), is_optimized, admission, cell };
-    let started = match is_large(&physical).then(|| run.admission.try_admit(run.session())) {
+    let started = match is_large(local_plan(&physical)).then(|| run.admission.try_admit(run.session())) {
         Some(None) => None,
         ticket => Some(run.start(&physical, &task, ticket.flatten(), true)?),
     };
@@ -85,7 +86,7 @@ pub(super) fn run(
             Some(attempt) => attempt,
             None => run.start(&physical, &task, Some(run.admission.admit(run.session(), false).await), true)?,
         };
-        run.until_first_rows(attempt, has_hash_join(physical.as_ref())).await
+        run.until_first_rows(attempt, has_hash_join(local_plan(&physical).as_ref())).await
     });
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(rows).try_flatten())))
 }

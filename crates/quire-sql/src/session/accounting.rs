@@ -13,7 +13,7 @@ impl Session {
     /// What the last statement cost, which took so long and gave so many rows. Ask once its rows have been sent: a plan counts while it runs.
     pub fn take_work(&mut self, seconds: f64, outcome: Result<u64, &SqlError>) -> Work {
         let (mut running, costs) = (std::mem::take(&mut self.statement.work), std::mem::take(&mut *self.listed.costs.lock()));
-        running.plan = costs.plan.or(running.plan);
+        running.plan = costs.plan.or(running.plan).map(|plan| quire_distributed::shown_plan(&plan));
         let (work, node) = (running.figures(), &self.statement.engine.open_sessions);
         if self.listed.is_monitor {
             return work;

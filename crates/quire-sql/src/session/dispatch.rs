@@ -291,6 +291,7 @@ impl Session {
             Box::pin(self.export_snapshot(transaction)).await?;
         }
         let (query, physical) = Box::pin(self.statement.planned(statement)).await?;
+        let physical = Box::pin(self.statement.distributed(&query, &physical)).await?.unwrap_or(physical);
         let served = self.statement.serve_calls(&query);
         let mut stream = query::run(&self.statement.context, &query, physical.clone())?;
         if let Some(served) = served {

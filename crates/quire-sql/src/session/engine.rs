@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use quire_cache::{CacheOptions, PageCache};
 use quire_client::{Peers, StorageClient, View};
+use quire_distributed::{Node, TaskPort};
 use quire_functions::functions::{Functions, Subscripts, register_moments};
 use quire_kit::{task, threads};
 use quire_optimizer::OptimizerOptions;
@@ -40,6 +41,7 @@ use crate::planner::engine::Engine;
 use crate::planner::pg_operators::PgOperators;
 use crate::planner::plan_cache::Plans;
 use crate::planner::query_run::Applicant;
+use crate::planner::task_host::TaskHost;
 use crate::session::connection::Session;
 use crate::session::memory_pool::Budget;
 use crate::table::document_parts::DocumentParts;
@@ -90,6 +92,7 @@ impl Engine {
             let target_partitions = options.target_partitions.max(1);
             let plans = Arc::new(Plans::new());
             let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
+            let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
             let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
             task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
             Ok(Arc::new(Engine {
@@ -101,6 +104,7 @@ impl Engine {
                 references: References::default(),
                 open_sessions,
                 peers,
+                tasks,
                 admission: Arc::new(Admission::new(options.large_queries_max, runtime.memory_pool.clone())),
                 memory_limit_bytes: options.memory_limit_bytes,
                 databases: DatabaseViews::default(),
@@ -179,9 +183,20 @@ impl Engine {
         .boxed()
     }
 
-    /// Writes what is on its way to the disk cache. For after the last session has ended.
+    /// The service by which other nodes give this one tasks of their queries.
+    pub fn task_port(&self) -> TaskPort {
+        TaskPort(self.tasks.clone())
+    }
+
+    /// Completes when no other node's query has a task here.
+    pub fn tasks_ended(&self) -> BoxFuture<'_, ()> {
+        self.tasks.has_no_guests().boxed()
+    }
+
+    /// Fails the tasks that are left, and writes what is on its way to the disk cache. For after the last session has ended.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         async move {
+            self.tasks.stop();
             self.source.cache().close().await;
         }
         .boxed()

@@ -1,7 +1,10 @@
 //! EXPLAIN: the plan of a query, or of the query behind a statement that changes rows. With ANALYZE the statement runs, changes included.
 
+use std::sync::Arc;
+
 use datafusion::sql::sqlparser::ast::{Query, Statement, UtilityOption, With};
 use futures::StreamExt;
+use quire_distributed::{local_plan, shown_plan};
 use quire_kit::clock;
 
 use crate::SqlError;
@@ -128,6 +131,10 @@ impl Session {
             true => Box::pin(query::plan_and_optimize(&self.statement.context, statement)).await?.into_parts(),
             false => Box::pin(self.statement.planned(statement)).await?,
         };
+        let (physical, not_distributed) = match Box::pin(self.statement.distributed(&planned, &physical)).await? {
+            Ok(distributed) => (distributed, None),
+            Err(local) => (physical, local.reason(asked.verbose).map(Part::NotDistributed)),
+        };
         let planning = began.elapsed();
         let mut parts = vec![];
         if asked.verbose && asked.operators {
@@ -135,7 +142,8 @@ impl Session {
         }
         let planning = asked.summary.then_some(Part::Note("Planning Time", Figure::Time(planning)));
         if !asked.analyze {
-            parts.push(Part::Plan { plan: physical, ran: false });
+            parts.push(Part::Plan { plan: shown_plan(&physical), ran: false });
+            parts.extend(not_distributed);
             parts.extend(planning);
             return Ok(parts);
         }
@@ -146,7 +154,10 @@ impl Session {
             count += batch.map_err(datafusion_error)?.num_rows();
         }
         let execution = began.elapsed();
-        parts.push(Part::Plan { plan: physical, ran: true });
+        let shown = shown_plan(&physical);
+        let has_fallen_back = !Arc::ptr_eq(&shown, &physical) && Arc::ptr_eq(&shown, local_plan(&physical));
+        parts.push(Part::Plan { plan: shown, ran: true });
+        parts.extend(not_distributed.or(has_fallen_back.then(|| Part::NotDistributed("a node was lost, or ran out of memory".into()))));
         parts.push(Part::Note("Rows", Figure::Count(count as u64)));
         parts.extend(planning);
         parts.extend(asked.summary.then_some(Part::Note("Execution Time", Figure::Time(execution))));
@@ -220,7 +231,7 @@ impl Session {
 
     fn plan_that_ran(&self) -> Part {
         match &self.statement.work.plan {
-            Some(plan) => Part::Plan { plan: plan.clone(), ran: true },
+            Some(plan) => Part::Plan { plan: shown_plan(plan), ran: true },
             None => Part::Remark(NO_PLAN),
         }
     }

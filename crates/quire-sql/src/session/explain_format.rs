@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::physical_plan::ExecutionPlan;
+use quire_distributed::TaskFigures;
 
 use crate::session::explain_markup::{Format, Node, Value, count, decimal};
 use crate::session::explain_nodes::{Detail, PlanNode, nodes};
 use crate::session::explain_operators;
+
+pub(super) const NOT_DISTRIBUTED: &str = "Not Distributed";
 
 /// A part of what there is to tell.
 pub(crate) enum Part {
@@ -15,6 +18,8 @@ pub(crate) enum Part {
     Change { operation: &'static str, table: String, rows: Option<u64>, below: Vec<Part> },
     /// How a query runs; `ran` when there is something to say of how it went.
     Plan { plan: Arc<dyn ExecutionPlan>, ran: bool },
+    /// Why the plan before this part runs on one node.
+    NotDistributed(String),
     /// The plan before it was optimized.
     Logical(String),
     /// In place of a plan.
@@ -109,6 +114,10 @@ impl Asked {
                 Detail::List(list) => add(name, list.join(", ")),
             }
         }
+        for TaskFigures { node, rows, ms, bytes } in &node.tasks {
+            let time = if self.timing { format!("time={ms:.3} ") } else { String::new() };
+            add(&format!("Node {node}"), format!("{time}rows={rows} bytes={bytes}"));
+        }
         if let Some(scan) = self.counted(node) {
             if scan.removed > 0 {
                 add("Rows Removed by Filter", scan.removed.to_string());
@@ -146,6 +155,12 @@ impl Asked {
             Detail::Text(text) => (*name, Value::Text(text.clone())),
             Detail::List(list) => (*name, Value::Texts(list.clone())),
         }));
+        let task = |TaskFigures { node, rows, ms, bytes }: &TaskFigures| {
+            let mut task = vec![("Node", Value::Text(node.clone())), ("Actual Rows", count(*rows)), ("Bytes", count(*bytes))];
+            task.extend(self.timing.then(|| ("Actual Total Time", decimal(*ms, 3))));
+            task
+        };
+        tree.extend((!node.tasks.is_empty()).then(|| ("Tasks", Value::Nodes(node.tasks.iter().map(task).collect()))));
         if let Some(scan) = self.counted(node) {
             tree.push(("Rows Removed by Filter", count(scan.removed)));
             let pages = [("Shared Hit Blocks", count(scan.pages_hit)), ("Shared Read Blocks", count(scan.pages_read))];
@@ -181,6 +196,10 @@ fn gathered(parts: Vec<Part>, notes: &mut Vec<(&'static str, Figure)>) -> Vec<Pl
             Part::Change { operation, table, rows, below } => plans.push(PlanNode::change(operation, &table, rows, gathered(below, notes))),
             Part::Plan { plan, .. } => plans.push(nodes(&plan)),
             Part::Remark(text) => plans.push(PlanNode::new("Result", vec![]).with("Details", (text != "Result").then(|| text.into()))),
+            Part::NotDistributed(reason) => {
+                let plan = plans.pop().map(|plan: PlanNode| plan.with(NOT_DISTRIBUTED, Some(reason)));
+                plans.extend(plan);
+            }
             Part::Note(name, time @ Figure::Time(_)) => notes.push((name, time)),
             Part::Logical(_) | Part::Note(_, Figure::Count(_)) => {}
         }

@@ -11,11 +11,14 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
+use quire_distributed::{StageExec, TaskFigures};
 use quire_functions::quoted;
 use quire_optimizer::aggregate_of;
+use quire_scan::ScanCounters;
 
 use crate::planner::query_size::expected_rows;
 use crate::session::explain_expressions::{all_of, sort_key, written};
@@ -66,6 +69,8 @@ pub(super) struct PlanNode {
     time: Duration,
     /// What a scan has counted.
     pub(super) counted: Vec<(&'static str, u64)>,
+    /// What each compute node has done for a stage.
+    pub(super) tasks: Vec<TaskFigures>,
     pub(super) below: Vec<PlanNode>,
 }
 
@@ -175,7 +180,11 @@ fn of_link(link: &datafusion::physical_plan::scalar_subquery::ScalarSubqueryLink
 fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     let below = || plan.children().into_iter().map(nodes).collect::<Vec<_>>();
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
-        return Some(scan_node(scan));
+        return Some(scan_node(scan, &plan.metrics().unwrap_or_default()));
+    }
+    if let Some(stage) = plan.downcast_ref::<StageExec>() {
+        let node = PlanNode { tasks: stage.tasks.clone(), ..PlanNode::new(stage.exchange, below()) };
+        return Some(node.with("Stage", Some(stage.number.to_string())).with_list("Nodes", stage.nodes.clone()));
     }
     if let Some(aggregate) = aggregate_of(plan.as_ref()) {
         return Some(aggregate_node(aggregate));
@@ -198,7 +207,7 @@ fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     }
 }
 
-fn scan_node(scan: &ScanExec) -> PlanNode {
+fn scan_node(scan: &ScanExec, metrics: &MetricsSet) -> PlanNode {
     let (table, index) = (scan.table_name(), scan.indexes().into_iter().next());
     let node = match &index {
         Some(index) => {
@@ -214,7 +223,8 @@ fn scan_node(scan: &ScanExec) -> PlanNode {
     // What joins and sorts tell it while the query runs is nothing that the query says.
     let filters = scan.filters().0.iter().filter(|filter| !DynamicFilterTracking::classify(filter).contains_dynamic_filter());
     let node = node.known_by("Relation Name", table).known_by("Alias", table).with("Filter", all_of(filters.map(written)));
-    let counted = scan.counters().all().to_vec();
+    let counted =
+        ScanCounters::default().all().map(|(name, _)| (name, metrics.sum_by_name(name).map_or(0, |sum| sum.as_usize() as u64))).to_vec();
     let count = |name: &str| counted.iter().find(|(counter, _)| *counter == name).map_or(0, |(_, count)| *count as usize);
     PlanNode { actual_rows: Some(count("rows_scanned") - count("rows_filtered")), counted, ..node }
 }

@@ -7,7 +7,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 
 use crate::planner::query_size::expected_rows;
-use crate::session::explain_format::{Asked, Figure, Part};
+use crate::session::explain_format::{Asked, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain_markup::{Format, Node, Value, count};
 use crate::syntax::column_names::unmarked;
 
@@ -35,6 +35,7 @@ impl Part {
                 with_estimates(plan, &shown.to_string(), costs)
             }
             Part::Logical(plan) => plan.lines().map(str::to_string).chain([String::new()]).collect(),
+            Part::NotDistributed(reason) => vec![format!("{NOT_DISTRIBUTED}: {reason}")],
             Part::Remark(text) => vec![text.to_string()],
             Part::Note(name, figure) => vec![figure.line(name)],
         }
@@ -86,6 +87,7 @@ fn gather(parts: Vec<Part>, costs: bool, plans: &mut Vec<Node>, notes: &mut Node
             }
             Part::Plan { plan, ran } => plans.push(node(&plan, ran, costs)),
             Part::Logical(_) => {}
+            Part::NotDistributed(reason) => notes.push((NOT_DISTRIBUTED, Value::Text(reason))),
             Part::Remark(text) => plans.push(vec![("Node Type", Value::Text("Result".into())), ("Details", Value::Text(text.into()))]),
             Part::Note(name, figure) => notes.push((name, figure.value())),
         }

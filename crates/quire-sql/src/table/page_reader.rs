@@ -13,13 +13,13 @@ use datafusion::common::DataFusionError;
 use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
 use quire_cache::{CacheError, PageCache};
-use quire_client::{StorageClient, View};
+use quire_client::{ScanReply, StorageClient, View};
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
 use quire_kit::clock::{self, Instant};
-use quire_scan::{ColumnSource, KeyReader, Order, RowFinder, ScanCounters, ScanError, TakenMember, Tier};
+use quire_scan::{ColumnSource, Filtered, KeyReader, Order, PageUse, RowFinder, ScanCounters, ScanError, TakenMember, Tier};
 use quire_segment::{Footer, Member, RowDecoder, decode_packed};
 use quire_types::{
-    ColumnDef, ColumnId, Lsn, PageError, PageId, PageRead, ROW_ID_COLUMN, SegmentId, SegmentMeta, SqlType, TableDef, TableView,
+    ColumnDef, ColumnId, Lsn, PageError, PageId, PageRead, ROW_ID_COLUMN, RowFilter, SegmentId, SegmentMeta, SqlType, TableDef, TableView,
 };
 
 use crate::table::computed_lookup::ComputedLookup;
@@ -45,6 +45,8 @@ const ORDERED_ROWS_MAX: usize = 64 << 20;
 /// So many pages are scanned without an order when no more is kept; then all orders are forgotten. A scan of more rows than that would
 /// otherwise sort all its pages each time, which takes a hundred times as long as going through them.
 const REFUSED_MAX: usize = 10_000;
+/// Pages that storage has filtered are remembered up to so many, some 12 MB; then all are forgotten.
+const FILTERED_PAGES_MAX: usize = 500_000;
 /// Between two sweeps for what sealing and compaction have replaced. A reader of an old snapshot has to decode that again after each.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -58,6 +60,8 @@ pub(crate) struct PageColumns {
     deltas: DeltaRuns,
     rows: RowDecoder,
     orders: Mutex<Orders>,
+    /// Pages of which storage was asked for some rows.
+    filtered: Mutex<HashSet<PageId>>,
     /// Where computed keys are.
     pub(crate) keys: KnownKeys,
     /// How they are computed.
@@ -95,6 +99,7 @@ impl PageColumns {
             deltas: DeltaRuns::default(),
             rows: RowDecoder::default(),
             orders: Mutex::default(),
+            filtered: Mutex::default(),
             keys: KnownKeys::default(),
             forms: KeyForms::default(),
             statistics: ManifestStatistics::default(),
@@ -298,6 +303,41 @@ impl ColumnSource for PageColumns {
         match self.page(segment, row_group, column.id, column.ty).await? {
             Some(page) => Ok(page),
             None => Ok((missing(column, segment.row_groups[row_group].rows as usize)?, Tier::Memory, 0)),
+        }
+    }
+
+    fn page_use(&self, page: PageId) -> PageUse {
+        match () {
+            () if self.cache.has(&page) => PageUse::Cached,
+            () if self.filtered.lock().contains(&page) => PageUse::Filtered,
+            () => PageUse::New,
+        }
+    }
+
+    async fn filtered(&self, filter: &RowFilter) -> Filtered {
+        {
+            let mut asked = self.filtered.lock();
+            if asked.len() >= FILTERED_PAGES_MAX {
+                asked.clear();
+            }
+            asked.extend(filter.columns.iter().map(|&(column, _)| PageId { segment: filter.segment, row_group: filter.row_group, column }));
+        }
+        let (positions, rows, moved_bytes) = match self.client.scan(filter).await {
+            ScanReply::Found { positions, rows, moved_bytes } => (positions, rows, moved_bytes),
+            ScanReply::TooMany => return Filtered::TooMany,
+            ScanReply::Declined => return Filtered::Declined,
+        };
+        if positions.is_empty() {
+            return Filtered::Rows { positions: positions.into(), columns: vec![], moved_bytes };
+        }
+        match self.rows.decode(&rows) {
+            Ok(rows) if rows.num_rows() == positions.len() && rows.num_columns() == filter.columns.len() => {
+                Filtered::Rows { positions: positions.into(), columns: rows.columns().to_vec(), moved_bytes }
+            }
+            other => {
+                tracing::warn!(error = other.err().map(|error| error.to_string()), "storage has sent other rows than it was asked for");
+                Filtered::Declined
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_functions::functions::{sql_error, with_in_lists};
 use quire_optimizer::{Estimate, OptimizerOptions, TableStatistics};
-use quire_scan::{OwnRows, ScanSpec, row_id_field};
+use quire_scan::{OwnRows, Pushdown, ScanSpec, row_id_field};
 use quire_types::{ColumnId, Lsn, RowId, TableDef, TableView};
 
 use crate::SqlError;
@@ -211,6 +211,9 @@ impl QuireTable {
                 tabulated: tabulated(state),
                 ordered: None,
                 first: None,
+                top: None,
+                pushdown: state.config().get_extension::<Pushdown>().map(|pushdown| *pushdown).unwrap_or_default(),
+                share: None,
             };
             let scan = ScanExec::try_new(spec, filters, self.source.clone(), state.config().target_partitions(), expected)?;
             Ok(Arc::new(scan) as Arc<dyn ExecutionPlan>)

@@ -106,6 +106,9 @@ impl QuireTable {
             tabulated: tabulated(state),
             ordered: None,
             first: None,
+            top: None,
+            pushdown: quire_scan::Pushdown::Off,
+            share: None,
         };
         let table = self.source.statistics.of(&spec.table, &spec.schema, &spec.view, &spec.own, || None);
         let expected = Expected { table: Arc::new(table), selectivity: 1.0 };

@@ -1,5 +1,7 @@
 //! The scan as a DataFusion leaf: statistics, filter push-down, partitions.
 
+mod share;
+
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
@@ -29,8 +31,8 @@ use futures::{Stream, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quire_functions::functions::members_contained;
 use quire_optimizer::{is_recursion, is_shared};
-use quire_scan::{ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, indexes_for};
-use quire_types::{RowId, TableId, TableView};
+use quire_scan::{ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Pushdown, Scan, ScanCounters, ScanError, ScanSpec, indexes_for};
+use quire_types::{RowId, TableId, TableView, TopRows};
 use quire_walk::Walk;
 
 use crate::execution::guarded_operators::Pauses;
@@ -40,6 +42,8 @@ use crate::table::row_places::by_ids;
 
 /// What plans call it.
 pub(crate) const SCAN_NAME: &str = "QuireScan";
+/// Storage is not asked to filter a scan that is expected to keep more of its rows.
+const PUSHED_SELECTIVITY_MAX: f64 = 0.25;
 
 /// A table's rows at one LSN, filtered and projected.
 pub(crate) struct ScanExec {
@@ -116,11 +120,12 @@ impl ScanExec {
         self.with(spec, self.filters.clone()).map(Some)
     }
 
-    /// The same scan for who wants only its first rows in the order of an output column; `None` where no index finds them.
+    /// The same scan for who wants only its first rows in the order of an output column. An index may find them, or storage.
     pub(crate) fn first_rows(&self, column: usize, options: SortOptions, rows: usize) -> Option<ScanExec> {
-        let column = self.spec.projection.get(column).filter(|_| self.spec.ordered.is_none() && self.spec.limit.is_none())?;
-        let first = FirstRows::of(&self.spec.table, *column, options, rows)?;
-        Some(ScanExec { spec: ScanSpec { first: Some(first), ..self.spec.clone() }, ..self.anew() })
+        let column = *self.spec.projection.get(column).filter(|_| self.spec.ordered.is_none() && self.spec.limit.is_none())?;
+        let first = FirstRows::of(&self.spec.table, column, options, rows);
+        let top = Some(TopRows { column, descending: options.descending, nulls_first: options.nulls_first, rows });
+        Some(ScanExec { spec: ScanSpec { first, top, ..self.spec.clone() }, ..self.anew() })
     }
 
     fn with(&self, spec: ScanSpec, filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
@@ -242,13 +247,14 @@ impl ScanExec {
         self.spec.first.as_ref().map_or(rows, |first| rows.min(first.rows))
     }
 
+    /// How many rows it is thought to look at.
+    pub(crate) fn rows_read(&self) -> usize {
+        self.rows_expected() + if self.indexes().is_empty() { self.rows_left_out() } else { 0 }
+    }
+
     /// Whether a join tells it which keys to give.
     pub(crate) fn has_join_keys(&self) -> bool {
         !self.keys.is_empty()
-    }
-
-    pub(crate) fn counters(&self) -> &ScanCounters {
-        &self.counters
     }
 
     /// Its filters, over the table's schema.
@@ -293,6 +299,9 @@ impl ScanExec {
             return Ok(scan.clone());
         }
         let mut spec = self.spec.clone();
+        if spec.pushdown == Pushdown::Auto && spec.top.is_none() && self.expected.selectivity > PUSHED_SELECTIVITY_MAX {
+            spec.pushdown = Pushdown::Off;
+        }
         let filters = self.filters.iter().map(by_ids).collect::<Result<Vec<_>>>()?;
         spec.predicates = self.predicates(&filters)?;
         let scan = Scan::new(spec, filters, self.source.clone(), self.counters.clone()).map_err(external)?;
@@ -352,6 +361,7 @@ pub(crate) fn same_scan(a: &dyn ExecutionPlan, b: &dyn ExecutionPlan) -> bool {
         && of_a.parts.is_empty()
         && of_b.parts.is_empty()
         && of_a.limit == of_b.limit
+        && of_a.share == of_b.share
         && of_a.ordered.is_some() == of_b.ordered.is_some()
         && of_a.batch_rows == of_b.batch_rows
         && a.filters == b.filters

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
+use quire_distributed::{StageExec, TaskFigures};
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +55,9 @@ struct Operator {
     /// Of all its partitions together, without the time of its inputs.
     ms: f64,
     spilled_bytes: usize,
+    /// Of a stage of a distributed query: what each node did.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    nodes: Vec<TaskFigures>,
     inputs: Vec<Operator>,
 }
 
@@ -67,8 +71,10 @@ impl Operator {
             }
         }
         let count = |name| Some(metrics.sum_by_name(name)?.as_usize());
+        let stage = plan.downcast_ref::<StageExec>();
         Operator {
-            name: plan.name().trim_end_matches("Exec").to_string(),
+            name: stage.map_or(plan.name().trim_end_matches("Exec"), |stage| stage.exchange).to_string(),
+            nodes: stage.map(|stage| stage.tasks.clone()).unwrap_or_default(),
             table: plan.downcast_ref::<ScanExec>().map(|scan| scan.table_name().to_string()),
             rows: metrics.output_rows().or_else(|| Some(count("rows_scanned")?.saturating_sub(count("rows_filtered")?))),
             ms: metrics.elapsed_compute().unwrap_or(0) as f64 / 1e6,

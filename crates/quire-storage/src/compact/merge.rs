@@ -78,7 +78,7 @@ pub(crate) fn merge(
     }
     let rows = concat_batches(&schema, &batches)?;
     drop(batches);
-    Ok(Merged { segments: rewrite::encode(&narrow, rows, term, segment_id)?, dropped })
+    Ok(Merged { segments: rewrite::encode(&narrow, rows, (term, 1), segment_id)?, dropped })
 }
 
 fn page(

@@ -16,6 +16,7 @@ pub(crate) mod members;
 pub(crate) mod pages;
 pub(crate) mod parts;
 pub(crate) mod raft;
+pub(crate) mod scans;
 pub(crate) mod storage;
 
 /// Largest message of a client: a commit of up to 48 MiB with the manifest entries of what it loaded, which are 3 KiB for a column of a million rows.

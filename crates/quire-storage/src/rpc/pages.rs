@@ -9,12 +9,13 @@ use quire_cache::Tier;
 use quire_kit::clock;
 use quire_objects::ObjectError;
 use quire_proto::v1;
-use quire_types::{PageError, PageRead, READ_BYTES_MAX, SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
+use quire_types::{PageError, PageRead, READ_BYTES_MAX, RowFilter, SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MESSAGE_BYTES_MAX;
+use super::scans::Scans;
 use crate::pages::{PageStore, StoreError};
 
 /// Pages in one request.
@@ -49,11 +50,13 @@ pub(crate) struct PageService {
     term: Arc<dyn Fn() -> Option<Term> + Send + Sync>,
     reading: Arc<Semaphore>,
     uploading: Arc<Semaphore>,
+    scans: Arc<Scans>,
 }
 
 impl PageService {
-    pub(crate) fn new(store: Arc<PageStore>, term: Arc<dyn Fn() -> Option<Term> + Send + Sync>) -> PageService {
+    pub(crate) fn new(store: Arc<PageStore>, term: Arc<dyn Fn() -> Option<Term> + Send + Sync>, scans: Scans) -> PageService {
         PageService {
+            scans: Arc::new(scans),
             store,
             term,
             reading: Arc::new(Semaphore::new(READING_KIB_MAX)),
@@ -101,6 +104,11 @@ impl v1::pages_server::Pages for PageService {
         let (replies, receiver) = mpsc::channel(REPLIES_WAITING_MAX);
         quire_kit::task::spawn("read pages", send_pages(self.clone(), reads, part_bytes, replies));
         Ok(Response::new(ReceiverStream::new(receiver).boxed()))
+    }
+
+    async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanReply>, Status> {
+        let filter = RowFilter::try_from(request.into_inner()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.scans.answer(&self.store, filter).await.map(Response::new)
     }
 }
 

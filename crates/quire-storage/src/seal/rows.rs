@@ -27,7 +27,7 @@ pub(crate) fn encode(
     def: &TableDef,
     batches: &[(DeltaMeta, Bytes)],
     deleted: &RowSet,
-    term: Term,
+    (term, parts): (Term, usize),
     segment_id: impl FnMut() -> u64,
 ) -> Result<Encoded, SealError> {
     let failed = |reason: String| SealError::Encode { table: def.id, reason };
@@ -43,7 +43,7 @@ pub(crate) fn encode(
     }
     drop(decoded);
     let rows = concat_batches(&schema, &rows).map_err(|e| failed(e.to_string()))?;
-    let segments = rewrite::encode(def, rows, term, segment_id).map_err(|e| failed(e.to_string()))?;
+    let segments = rewrite::encode(def, rows, (term, parts), segment_id).map_err(|e| failed(e.to_string()))?;
     Ok(Encoded { segments, dropped })
 }
 

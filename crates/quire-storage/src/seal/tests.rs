@@ -44,7 +44,7 @@ fn column(meta: &SegmentMeta, bytes: &Bytes, column: ColumnId, ty: SqlType) -> a
 fn rows_are_sorted_together_and_keep_their_ids() {
     let def = table();
     let batches = [delta(&def, 100, &[30, 10]), delta(&def, 102, &[20]), delta(&def, 110, &[5, 40])];
-    let segments = rows::encode(&def, &batches, &RowSet::default(), Term(3), || 77).unwrap().segments;
+    let segments = rows::encode(&def, &batches, &RowSet::default(), (Term(3), 1), || 77).unwrap().segments;
     let [(meta, bytes)] = segments.as_slice() else { panic!("{} segments", segments.len()) };
     assert_eq!((meta.id.0, meta.term, meta.rows, meta.bytes), (77, Term(3), 5, bytes.len() as u64));
     assert_eq!((meta.row_ids, meta.row_id_min, meta.row_id_max), (RowIds::Column, RowId(100), RowId(111)));
@@ -61,12 +61,12 @@ fn deleted_rows_are_left_out_and_named() {
     let def = table();
     let batches = [delta(&def, 100, &[30, 10]), delta(&def, 102, &[20])];
     let deleted = |rows: &[u64]| rows.iter().map(|row| RowId(*row)).collect::<RowSet>();
-    let encoded = rows::encode(&def, &batches, &deleted(&[7, 101, 103]), Term(3), || 77).unwrap();
+    let encoded = rows::encode(&def, &batches, &deleted(&[7, 101, 103]), (Term(3), 1), || 77).unwrap();
     assert_eq!(encoded.dropped, deleted(&[101]));
     let (meta, bytes) = &encoded.segments[0];
     let ids = column(meta, bytes, ROW_ID_COLUMN, SqlType::Int8);
     assert_eq!(ids.as_primitive::<Int64Type>().values().to_vec(), [102, 100]);
-    let all = rows::encode(&def, &batches, &deleted(&[100, 101, 102]), Term(3), || 77).unwrap();
+    let all = rows::encode(&def, &batches, &deleted(&[100, 101, 102]), (Term(3), 1), || 77).unwrap();
     assert_eq!((all.segments.len(), all.dropped), (0, deleted(&[100, 101, 102])));
 }
 
@@ -76,7 +76,7 @@ fn renamed_and_reordered_columns_are_found_by_id() {
     let mut def = table();
     def.columns.swap(0, 1);
     def.columns[0].name = "renamed".to_string();
-    let segments = rows::encode(&def, &[delta(&old, 1, &[2, 1])], &RowSet::default(), Term(1), || 1).unwrap().segments;
+    let segments = rows::encode(&def, &[delta(&old, 1, &[2, 1])], &RowSet::default(), (Term(1), 1), || 1).unwrap().segments;
     let keys = column(&segments[0].0, &segments[0].1, ColumnId(1), SqlType::Int8);
     assert_eq!(keys.as_primitive::<Int64Type>().values().to_vec(), [1, 2]);
 }
@@ -88,7 +88,7 @@ fn added_columns_have_what_was_missing_and_dropped_ones_go() {
     def.columns.remove(1);
     def.columns.push(ColumnDef { missing: Some(Datum::Int(42)), ..ColumnDef::new(ColumnId(3), "new", SqlType::Int4) });
     def.columns.push(ColumnDef::new(ColumnId(4), "newer", SqlType::Text));
-    let segments = rows::encode(&def, &[delta(&old, 1, &[2, 1])], &RowSet::default(), Term(1), || 1).unwrap().segments;
+    let segments = rows::encode(&def, &[delta(&old, 1, &[2, 1])], &RowSet::default(), (Term(1), 1), || 1).unwrap().segments;
     let (meta, bytes) = &segments[0];
     let ids: Vec<u32> = meta.columns.iter().map(|c| c.column.0).collect();
     assert_eq!(ids, [1, 3, 4, ROW_ID_COLUMN.0]);
@@ -102,13 +102,16 @@ fn other_types_and_broken_batches_are_refused() {
     let old = table();
     let mut retyped = table();
     retyped.columns[0].ty = SqlType::Int4;
-    assert!(matches!(rows::encode(&retyped, &[delta(&old, 1, &[1])], &RowSet::default(), Term(1), || 1), Err(SealError::Columns { .. })));
+    assert!(matches!(
+        rows::encode(&retyped, &[delta(&old, 1, &[1])], &RowSet::default(), (Term(1), 1), || 1),
+        Err(SealError::Columns { .. })
+    ));
     let (meta, bytes) = delta(&old, 1, &[1, 2, 3]);
     for broken in [Bytes::new(), bytes.slice(..bytes.len() / 2), Bytes::from_static(b"garbage that is no stream")] {
-        assert!(matches!(rows::encode(&old, &[(meta, broken)], &RowSet::default(), Term(1), || 1), Err(SealError::Decode { .. })));
+        assert!(matches!(rows::encode(&old, &[(meta, broken)], &RowSet::default(), (Term(1), 1), || 1), Err(SealError::Decode { .. })));
     }
     let miscounted = DeltaMeta { rows: 4, ..meta };
-    assert!(matches!(rows::encode(&old, &[(miscounted, bytes)], &RowSet::default(), Term(1), || 1), Err(SealError::Decode { .. })));
+    assert!(matches!(rows::encode(&old, &[(miscounted, bytes)], &RowSet::default(), (Term(1), 1), || 1), Err(SealError::Decode { .. })));
 }
 
 fn view(delta: &[(u64, u64, u64)]) -> TableView {
@@ -119,7 +122,8 @@ fn view(delta: &[(u64, u64, u64)]) -> TableView {
 
 #[test]
 fn a_delta_is_due_by_rows_bytes_batches_or_age() {
-    let options = SealOptions { rows_max: 10, bytes_max: 100, batches_max: 3, age_max: Duration::from_secs(60), tick: Duration::ZERO };
+    let options =
+        SealOptions { rows_max: 10, bytes_max: 100, batches_max: 3, age_max: Duration::from_secs(60), tick: Duration::ZERO, parts: 1 };
     let minute = Some(Duration::from_secs(60));
     assert!(!due(&view(&[]), minute, &options));
     assert!(!due(&view(&[(0, 9, 99)]), Some(Duration::from_secs(59)), &options));

@@ -116,6 +116,9 @@ fn numbers(source: &Arc<Documents>, above: i32, ids_below: i32) -> Result<Vec<i3
         tabulated: true,
         ordered: None,
         first: None,
+        top: None,
+        pushdown: crate::Pushdown::Off,
+        share: None,
     };
     let (spec, exprs) = spec.giving_parts(&[number()], source.as_ref()).unwrap().unwrap();
     let scan = Scan::new(spec, filters, source.clone(), Arc::new(ScanCounters::default()))?;

@@ -20,7 +20,7 @@ use crate::dml::response::Response;
 use crate::dml::subscript_assignments::SET_ITEM;
 use crate::planner::locking_clauses::limit_locked_rows;
 use crate::session::connection::Session;
-use crate::session::procedural::errors::{inner, lasting};
+use crate::session::procedural::errors::inner;
 use crate::session::procedural::results::{Stepped, Streamed, names, outcome, wanted};
 use crate::session::procedural::sql_text::{Origin, Text};
 use crate::session::procedural::statements::{bound, cast_to_named, declared, replaced, selected, text_in};
@@ -377,7 +377,7 @@ impl Host for SessionHost<'_> {
         self.noticed += bytes;
         self.session.statement.notices.push(crate::base::result::Notice {
             severity,
-            code: lasting(error.code.as_str()),
+            code: quire_functions::lasting(error.code.as_str()),
             message: error.message,
             detail: error.detail,
             hint: error.hint,

@@ -15,7 +15,7 @@ async fn serve() -> (tempfile::TempDir, PagesClient<Channel>) {
     let objects = Objects::open(&format!("file://{}/objects", dir.path().display())).unwrap();
     let cache = CacheOptions { dir: Some(dir.path().join("cache")), memory_bytes: 1 << 20, disk_bytes: 64 << 20, name: "test" };
     let store = PageStore::open(objects, cache).await.unwrap();
-    let service = PageService::new(Arc::new(store), Arc::new(|| Some(Term(7))));
+    let service = PageService::new(Arc::new(store), Arc::new(|| Some(Term(7))), crate::rpc::scans::Scans::new(Box::new(Arc::default)));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = tonic::transport::Server::builder()

@@ -1,0 +1,52 @@
+//! What a task needs of its session's settings.
+
+use datafusion::common::{Result, internal_datafusion_err};
+use datafusion::config::{ConfigOptions, ExtensionOptions};
+use http::HeaderValue;
+use quire_functions::functions::{InStyle, Moments};
+use quire_functions::values::Style;
+use quire_optimizer::OptimizerOptions;
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Settings {
+    time_zone: Option<String>,
+    style: Style,
+    /// When the transaction began: `'now'` and `'today'` are read by it.
+    began: Option<i64>,
+    batch_rows: usize,
+    partitions: usize,
+    rules_off: Vec<String>,
+}
+
+impl Settings {
+    pub(crate) fn header(options: &ConfigOptions) -> Result<HeaderValue> {
+        let rules = options.extensions.get::<OptimizerOptions>().map(OptimizerOptions::entries).unwrap_or_default();
+        let settings = Settings {
+            time_zone: options.execution.time_zone.clone(),
+            style: options.extensions.get::<InStyle>().map(|style| style.0).unwrap_or_default(),
+            began: options.extensions.get::<Moments>().map(Moments::transaction),
+            batch_rows: options.execution.batch_size.get(),
+            partitions: options.execution.target_partitions,
+            rules_off: rules.into_iter().filter(|rule| rule.value.as_deref() == Some("false")).map(|rule| rule.key).collect(),
+        };
+        let text = serde_json::to_vec(&settings).expect("settings are plain data");
+        HeaderValue::from_bytes(&text).map_err(|error| internal_datafusion_err!("settings cannot be sent: {error}"))
+    }
+
+    pub(crate) fn apply(header: Option<&HeaderValue>, options: &mut ConfigOptions) -> Result<()> {
+        let settings = serde_json::from_slice(header.map_or(&[][..], HeaderValue::as_bytes));
+        let Settings { time_zone, style, began, batch_rows, partitions, rules_off } =
+            settings.map_err(|error| internal_datafusion_err!("a task's settings are malformed: {error}"))?;
+        let (moments, mut rules) = (Moments::default(), OptimizerOptions::default());
+        began.into_iter().for_each(|began| moments.begin_transaction(began));
+        rules_off.iter().try_for_each(|rule| ExtensionOptions::set(&mut rules, rule, "false"))?;
+        options.execution.time_zone = time_zone;
+        options.execution.batch_size = datafusion::config::ConfigNonZeroUsize::try_new(batch_rows)?;
+        options.execution.target_partitions = partitions;
+        options.extensions.insert(InStyle(style));
+        options.extensions.insert(moments);
+        options.extensions.insert(rules);
+        Ok(())
+    }
+}

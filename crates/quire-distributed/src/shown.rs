@@ -1,0 +1,227 @@
+//! A distributed plan as EXPLAIN and profiles show it: its operators with the sums of all tasks, and each stage with the figures of each node.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Result, Statistics, internal_err};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary};
+use datafusion_distributed::{DistributedExec, DistributedLeafExec, NetworkBoundaryExt, NetworkBroadcastExec, NetworkShuffleExec, Stage};
+use serde::Serialize;
+
+use crate::coordinator::{CoordinatorExec, Query};
+use crate::cut::stands_for;
+use crate::task::{OperatorReport, Report, kind};
+use crate::work::without_head;
+use crate::{Arc, Expr, Plan};
+
+/// The plan that has run or will run, to be looked at and not executed. A plan that is not distributed is itself.
+pub fn shown_plan(plan: &Plan) -> Plan {
+    let Some(CoordinatorExec(query)) = plan.downcast_ref() else { return plan.clone() };
+    if query.progress.has_run_locally.load(Ordering::Relaxed) {
+        return query.local.clone();
+    }
+    let reports = query.progress.reports.lock().clone();
+    Shown { query, reports: &reports }.operator(&query.stages, &mut Unmatched::new()).unwrap_or_else(|error| {
+        tracing::warn!(%error, "the stages of a plan cannot be shown");
+        plan.clone()
+    })
+}
+
+/// What one node did for a stage.
+#[derive(Clone, Debug, Serialize)]
+pub struct TaskFigures {
+    /// The node's name.
+    pub node: String,
+    /// The rows that it gave.
+    pub rows: u64,
+    /// The processor time of its operators.
+    pub ms: f64,
+    /// The bytes of those rows.
+    pub bytes: u64,
+}
+
+/// By kind, the reports of a stage's operators that have not been shown, the next one last; one list for each task.
+type Unmatched<'a> = HashMap<&'a str, Vec<Vec<&'a OperatorReport>>>;
+
+struct Shown<'a> {
+    query: &'a Query,
+    reports: &'a HashMap<(usize, usize), Report>,
+}
+
+impl<'a> Shown<'a> {
+    /// The rules for one run add and wrap operators, but those of one kind stay in their order.
+    fn operator(&self, plan: &Plan, unmatched: &mut Unmatched<'a>) -> Result<Plan> {
+        if let Some(inner) = stands_for(plan).or_else(|| plan.is::<DistributedExec>().then(|| plan.children()[0])) {
+            return self.operator(inner, unmatched);
+        }
+        if let Some(boundary) = plan.as_network_boundary() {
+            return self.stage(plan, boundary.input_stage());
+        }
+        let plan = plan.downcast_ref::<DistributedLeafExec>().map_or(plan, DistributedLeafExec::original);
+        let reports = unmatched.get_mut(kind(plan.as_ref())).into_iter().flatten().filter_map(Vec::pop);
+        let metrics = summed(reports);
+        let inputs = plan.children().into_iter().map(|input| self.operator(input, unmatched)).collect::<Result<_>>()?;
+        Ok(Arc::new(MeasuredExec { operator: replace_children_if_necessary(plan.clone(), inputs)?, metrics }))
+    }
+
+    fn stage(&self, boundary: &Plan, stage: &Stage) -> Result<Plan> {
+        let Some(plan) = stage.local_plan() else { return internal_err!("a stage has no plan") };
+        let (team, mut unmatched, mut tasks) = (&self.query.team[..stage.task_count()], Unmatched::new(), vec![]);
+        for (task, peer) in team.iter().enumerate() {
+            let Some(Report { rows, bytes, operators }) = self.reports.get(&(stage.num(), task)) else { continue };
+            for operator in operators.iter().rev() {
+                unmatched.entry(&operator.kind).or_insert_with(|| vec![vec![]; team.len()])[task].push(operator);
+            }
+            let nanoseconds: usize = operators.iter().map(|operator| operator.nanoseconds).sum();
+            tasks.push(TaskFigures { node: peer.name.clone(), rows: *rows, ms: nanoseconds as f64 / 1e6, bytes: *bytes });
+        }
+        let input = self.operator(without_head(plan), &mut unmatched)?;
+        let exchange = match () {
+            () if boundary.is::<NetworkShuffleExec>() => "Shuffle",
+            () if boundary.is::<NetworkBroadcastExec>() => "Broadcast",
+            () => "Gather",
+        };
+        let nodes = team.iter().map(|peer| peer.name.clone()).collect();
+        Ok(Arc::new(StageExec { exchange, number: stage.num(), nodes, tasks, input, properties: boundary.properties().clone() }))
+    }
+}
+
+fn summed<'a>(reports: impl Iterator<Item = &'a OperatorReport>) -> MetricsSet {
+    let set = ExecutionPlanMetricsSet::new();
+    for (task, report) in reports.enumerate() {
+        let new = || MetricBuilder::new(&set);
+        report.rows.into_iter().for_each(|rows| new().output_rows(task).add(rows));
+        new().elapsed_compute(task).add_duration(Duration::from_nanos(report.nanoseconds as u64));
+        if report.spilled_bytes > 0 {
+            new().spilled_bytes(task).add(report.spilled_bytes);
+        }
+        report.counts.iter().for_each(|(name, count)| new().counter(name.clone(), task).add(*count));
+    }
+    set.clone_inner()
+}
+
+/// A stage, with its operators as its input.
+#[derive(Clone, Debug)]
+pub struct StageExec {
+    /// How its rows reach the next stage: `Gather`, `Broadcast` or `Shuffle`.
+    pub exchange: &'static str,
+    /// Stages that are read have lower numbers.
+    pub number: usize,
+    /// The names of the nodes that run it.
+    pub nodes: Vec<String>,
+    /// Empty before it has run.
+    pub tasks: Vec<TaskFigures>,
+    input: Plan,
+    properties: Arc<PlanProperties>,
+}
+
+impl StageExec {
+    fn over(&self, input: Plan) -> Result<StageExec> {
+        Ok(StageExec { input, ..self.clone() })
+    }
+}
+
+impl DisplayAs for StageExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StageExec: stage={}, exchange={}, nodes=[{}]", self.number, self.exchange, self.nodes.join(", "))?;
+        self.tasks.iter().try_for_each(|task| write!(f, ", {}=[rows={}, ms={:.3}, bytes={}]", task.node, task.rows, task.ms, task.bytes))
+    }
+}
+
+impl ExecutionPlan for StageExec {
+    quire_optimizer::has_one_input!("StageExec");
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn child_stats_requests(&self, _: Option<usize>) -> Vec<ChildStats> {
+        vec![ChildStats::At(None)]
+    }
+
+    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        Ok(inputs[0].clone())
+    }
+
+    fn execute(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        internal_err!("a plan that is shown does not run")
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        let set = ExecutionPlanMetricsSet::new();
+        self.tasks.iter().enumerate().for_each(|(at, task)| MetricBuilder::new(&set).output_rows(at).add(task.rows as usize));
+        Some(set.clone_inner())
+    }
+}
+
+/// An operator with the metrics of its copies in all tasks. To whoever looks for a kind of operator, it is the operator itself.
+#[derive(Debug)]
+struct MeasuredExec {
+    operator: Plan,
+    metrics: MetricsSet,
+}
+
+impl DisplayAs for MeasuredExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.operator.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for MeasuredExec {
+    fn name(&self) -> &str {
+        self.operator.name()
+    }
+
+    fn downcast_delegate(&self) -> Option<&dyn ExecutionPlan> {
+        Some(self.operator.as_ref())
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.operator.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.operator.children()
+    }
+
+    fn with_new_children(self: Arc<Self>, inputs: Vec<Plan>) -> Result<Plan> {
+        Ok(Arc::new(MeasuredExec {
+            operator: replace_children_if_necessary(self.operator.clone(), inputs)?,
+            metrics: self.metrics.clone(),
+        }))
+    }
+
+    fn apply_expressions(&self, f: &mut dyn FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        self.operator.apply_expressions(f)
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        self.operator.child_stats_requests(partition)
+    }
+
+    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], args: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        self.operator.statistics_from_inputs(inputs, args)
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        self.operator.fetch()
+    }
+
+    fn execute(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        internal_err!("a plan that is shown does not run")
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone())
+    }
+}

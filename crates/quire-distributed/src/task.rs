@@ -1,0 +1,153 @@
+//! The top of a task's operators: it hides them from the library, turns their errors into [`Failure`]s, and reports what they did.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricValue, MetricsSet};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use datafusion_distributed::TaskMetrics;
+use futures::StreamExt;
+use quire_functions::SqlError;
+use quire_optimizer::aggregate_of;
+use quire_types::bytes_of_rows;
+use serde::{Deserialize, Serialize};
+
+use crate::errors::Failure;
+use crate::{Arc, Expr, Node, Plan};
+
+/// The label of the one metric that a task has.
+const REPORT: &str = "quire_report";
+
+/// What a task did.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) rows: u64,
+    pub(crate) bytes: u64,
+    /// From the top down.
+    pub(crate) operators: Vec<OperatorReport>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct OperatorReport {
+    /// See [`kind`].
+    pub(crate) kind: String,
+    pub(crate) rows: Option<usize>,
+    pub(crate) nanoseconds: usize,
+    pub(crate) spilled_bytes: usize,
+    /// A scan's counters that are not zero.
+    pub(crate) counts: Vec<(String, usize)>,
+}
+
+/// An operator's name as it was before the rules for one run.
+pub(crate) fn kind(plan: &dyn ExecutionPlan) -> &str {
+    aggregate_of(plan).map_or(plan.name(), |aggregate| aggregate.name())
+}
+
+impl Report {
+    /// The report among the metrics that the library has sent.
+    pub(crate) fn among(metrics: &TaskMetrics) -> Option<Report> {
+        let mut labels = metrics.pre_order_plan_metrics.iter().flat_map(MetricsSet::iter).flat_map(|metric| metric.labels());
+        serde_json::from_str(labels.find(|label| label.name() == REPORT)?.value()).ok()
+    }
+
+    fn add(&mut self, plan: &Plan) {
+        let metrics = plan.metrics().unwrap_or_default();
+        let counts = metrics.iter().filter(|_| plan.children().is_empty()).filter_map(|metric| match metric.value() {
+            MetricValue::Count { name, count } if count.value() > 0 => Some((name.to_string(), count.value())),
+            _ => None,
+        });
+        self.operators.push(OperatorReport {
+            kind: kind(plan.as_ref()).to_string(),
+            rows: metrics.output_rows(),
+            nanoseconds: metrics.elapsed_compute().unwrap_or(0),
+            spilled_bytes: metrics.spilled_bytes().unwrap_or(0),
+            counts: counts.collect(),
+        });
+        plan.children().into_iter().for_each(|input| self.add(input));
+    }
+}
+
+pub(crate) struct TaskExec {
+    plan: Plan,
+    node: Arc<Node>,
+    /// The rows that it has given, and their bytes.
+    given: Arc<[AtomicU64; 2]>,
+}
+
+impl TaskExec {
+    pub(crate) fn over(plan: Plan, node: Arc<Node>) -> Plan {
+        Arc::new(TaskExec { plan, node, given: Arc::default() })
+    }
+
+    pub(crate) fn plan(&self) -> &Plan {
+        &self.plan
+    }
+}
+
+fn failure(node: &Node, error: DataFusionError) -> DataFusionError {
+    Failure::of(&error).unwrap_or_else(|| node.host.sql_error(error).into()).into()
+}
+
+impl fmt::Debug for TaskExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.plan.fmt(f)
+    }
+}
+
+impl DisplayAs for TaskExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for TaskExec {
+    fn name(&self) -> &str {
+        "TaskExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.plan.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![]
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (node, given) = (self.node.clone(), self.given.clone());
+        let rows = self.plan.execute(partition, context).map_err(|error| failure(&node, error))?;
+        // The library would take a panic for the end of the rows.
+        let rows = AssertUnwindSafe(rows).catch_unwind().map(move |next| match next {
+            Ok(Ok(batch)) => {
+                given[0].fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
+                given[1].fetch_add(bytes_of_rows(&batch) as u64, Ordering::Relaxed);
+                Ok(batch)
+            }
+            Ok(Err(error)) => Err(failure(&node, error)),
+            Err(_) => Err(Failure::from(SqlError::internal("a task of the query has panicked")).into()),
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        let [rows, bytes] = self.given.each_ref().map(|count| count.load(Ordering::Relaxed));
+        let (mut report, set) = (Report { rows, bytes, operators: vec![] }, ExecutionPlanMetricsSet::new());
+        report.add(&self.plan);
+        let report = serde_json::to_string(&report).expect("a report is plain data");
+        MetricBuilder::new(&set).with_new_label(REPORT, report).global_counter(REPORT);
+        Some(set.clone_inner())
+    }
+}

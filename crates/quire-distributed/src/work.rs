@@ -1,0 +1,158 @@
+//! The tasks of one query on one node.
+//!
+//! Each query has a worker of the library to itself. A worker keeps ended tasks, with their hash tables, until later tasks push them out; this
+//! way they go with the query.
+
+use std::sync::Weak;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use datafusion::common::Result;
+use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
+use datafusion::physical_expr::Partitioning;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::prelude::SessionConfig;
+use datafusion_distributed::{
+    BroadcastExec, DistributedConfig, DistributedExt, DistributedTaskContext, Worker, WorkerPlanRewriteEvent,
+    WorkerPlanRewriteEventResponse, WorkerPlanRewriteHandler, WorkerQueryContext, WorkerSessionBuilder,
+};
+use quire_kit::Shutdown;
+use quire_kit::cancel::Cancel;
+
+use crate::channels::{Channels, SETTINGS_HEADER};
+use crate::codec::Codec;
+use crate::cut::as_it_runs;
+use crate::settings::Settings;
+use crate::task::TaskExec;
+use crate::{Arc, Node, Plan};
+
+/// Received rows that wait for their operator, for each call that brings them.
+const BUFFERED_BYTES_MAX: usize = 4 << 20;
+
+pub(crate) struct Work {
+    pub(crate) node: Arc<Node>,
+    pub(crate) worker: Worker,
+    /// For operators that compute; `over` is for those that wait.
+    pub(crate) cancel: Cancel,
+    pub(crate) over: Shutdown,
+    leases: AtomicUsize,
+}
+
+/// Keeps a query's tasks going: the query's result on its coordinator, and on other nodes each open call from the coordinator.
+pub(crate) struct Lease {
+    pub(crate) work: Arc<Work>,
+    is_guest: bool,
+}
+
+/// How the library plans and runs our queries.
+pub(crate) fn library_config() -> DistributedConfig {
+    let mut config = DistributedConfig::default();
+    // Every node reads its row groups of each table of a union.
+    config.children_isolator_unions = false;
+    // Within a cluster, compression costs more time than it saves.
+    config.compression = "none".into();
+    config.worker_connection_buffer_budget_bytes = BUFFERED_BYTES_MAX;
+    config
+}
+
+impl Work {
+    /// `session` is the context of a query that this node coordinates.
+    pub(crate) fn new(node: &Arc<Node>, session: Option<Arc<TaskContext>>) -> Arc<Work> {
+        let runtime = session.as_ref().map_or_else(|| node.runtime.clone(), |session| session.runtime_env());
+        Arc::new_cyclic(|work| Work {
+            node: node.clone(),
+            worker: Worker::from_session_builder(Sessions { node: node.clone(), work: work.clone(), session }).with_runtime_env(runtime),
+            cancel: Cancel::new(),
+            over: Shutdown::new(),
+            leases: AtomicUsize::new(0),
+        })
+    }
+
+    /// The work of a query. A call for a task's rows may come before the task.
+    pub(crate) fn of_query(node: &Arc<Node>, query: u128) -> Arc<Work> {
+        let mut works = node.works.lock();
+        works.get(&query).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let work = Work::new(node, None);
+            works.retain(|_, work| work.strong_count() > 0);
+            works.insert(query, Arc::downgrade(&work));
+            work
+        })
+    }
+
+    /// Lets other nodes call for rows of the coordinator's own tasks.
+    pub(crate) fn list(self: &Arc<Self>, queries: &[u128]) {
+        let mut works = self.node.works.lock();
+        works.retain(|_, work| work.strong_count() > 0);
+        works.extend(queries.iter().map(|query| (*query, Arc::downgrade(self))));
+    }
+
+    pub(crate) fn lease(self: &Arc<Self>, is_guest: bool) -> Lease {
+        self.leases.fetch_add(1, Ordering::AcqRel);
+        if is_guest {
+            metrics::counter!("quire_distributed_tasks_total").increment(1);
+            metrics::gauge!("quire_distributed_tasks").increment(1);
+            self.node.guests.send_modify(|guests| *guests += 1);
+        }
+        Lease { work: self.clone(), is_guest }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if self.work.leases.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.work.over.trigger();
+            self.work.cancel.cancel();
+        }
+        if self.is_guest {
+            metrics::gauge!("quire_distributed_tasks").decrement(1);
+            self.work.node.guests.send_modify(|guests| *guests -= 1);
+        }
+    }
+}
+
+/// Makes the state that a task runs in.
+struct Sessions {
+    node: Arc<Node>,
+    work: Weak<Work>,
+    session: Option<Arc<TaskContext>>,
+}
+
+#[async_trait::async_trait]
+impl WorkerSessionBuilder for Sessions {
+    /// The library's own state is left aside: it refers to its worker, which would then never be dropped.
+    async fn build_session_state(&self, WorkerQueryContext { mut builder, headers }: WorkerQueryContext) -> Result<SessionState> {
+        let mut config = match &self.session {
+            Some(session) => session.session_config().clone(),
+            None => {
+                let mut config = self.node.host.config();
+                Settings::apply(headers.get(SETTINGS_HEADER), config.options_mut())?;
+                config
+            }
+        };
+        if let Some(task) = builder.config().as_ref().and_then(SessionConfig::get_extension::<DistributedTaskContext>) {
+            config.set_extension(task);
+        }
+        let config = config
+            .with_distributed_option_extension(library_config())
+            .with_distributed_channel_resolver(Channels { work: self.work.clone(), coordinator: None })
+            .with_distributed_user_codec(Codec(self.node.clone()))
+            .with_distributed_worker_plan_rewrite_handler(Finish(self.node.clone()));
+        let runtime = builder.runtime_env().clone().unwrap_or_else(|| self.node.runtime.clone());
+        Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).build())
+    }
+}
+
+/// Applies the rules for one run to a task.
+struct Finish(Arc<Node>);
+
+impl WorkerPlanRewriteHandler for Finish {
+    fn rewrite_worker_plan(&self, event: WorkerPlanRewriteEvent<'_>) -> Result<WorkerPlanRewriteEventResponse> {
+        let finished = self.0.host.finish(as_it_runs(without_head(&event.plan).clone())?, event.session_config.options())?;
+        Ok(WorkerPlanRewriteEventResponse::new(TaskExec::over(finished, self.0.clone())))
+    }
+}
+
+/// A stage's plan without the operator that hands its rows out. The library puts a new one on each task when rows are first asked for.
+pub(crate) fn without_head(stage: &Plan) -> &Plan {
+    let shuffles = stage.downcast_ref::<RepartitionExec>().is_some_and(|head| matches!(head.partitioning(), Partitioning::Hash(..)));
+    if shuffles || stage.is::<BroadcastExec>() { stage.children()[0] } else { stage }
+}

@@ -1,0 +1,231 @@
+//! Pushdown: of pages that are in no cache of this node, storage sends only the rows that the scan wants.
+//!
+//! Storage either tests the conditions that it knows, or is told the positions of the rows that the scan has left. The scan evaluates all
+//! predicates itself in any case. A page that is wanted a second time is read whole, so that the caches fill.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arrow::array::{ArrayRef, AsArray, UInt32Array};
+use arrow::compute::take;
+use arrow::datatypes::Int64Type;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use quire_segment::is_selectable;
+use quire_types::{CONDITIONS_MAX, Condition, PageId, RowFilter, SegmentId, SegmentMeta, Selection, TopRows};
+
+use super::{Reader, Scan, Slice};
+use crate::conditions::condition_of;
+use crate::morsel::{Morsel, may_have_deletes};
+use crate::{Filtered, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
+
+/// Rows are few while they are at most one in so many. A row by itself takes several times the bytes that it has in a page.
+const ROWS_PER_FOUND: usize = 16;
+/// Fewer bytes of pages are not worth a request of another kind.
+const PAGE_BYTES_MIN: u64 = 128 << 10;
+
+/// Rows that storage has sent: their positions, and columns by their positions in the table.
+pub(super) type Found = (UInt32Array, HashMap<usize, ArrayRef>);
+type Answer = Shared<BoxFuture<'static, Option<Found>>>;
+
+/// What a scan asks storage to test.
+pub(super) struct Pushed {
+    /// Their columns are positions in the table, as that of `top` is.
+    conditions: Vec<Condition>,
+    top: Option<TopRows>,
+    /// Too many rows were left of a row group, and the others are probably alike.
+    is_given_up: AtomicBool,
+    /// The row groups that have been decided on; `None` if pages are read, or once the answer is taken.
+    answers: Mutex<HashMap<(SegmentId, usize), Option<Answer>>>,
+}
+
+impl Pushed {
+    /// `None` for a scan that reads only pages.
+    pub(super) fn of(spec: &ScanSpec) -> Option<Pushed> {
+        if spec.pushdown == Pushdown::Off || spec.ordered.is_some() || !spec.parts.is_empty() {
+            return None;
+        }
+        let required = spec.predicates.iter().filter(|predicate| !predicate.is_optional());
+        let conditions: Vec<Condition> = required.clone().filter_map(condition_of).take(CONDITIONS_MAX).collect();
+        let is_stored = |column: usize| column < spec.table.columns.len();
+        // Which rows are the first is known only after all conditions.
+        let are_all = conditions.len() == required.count() && conditions.iter().all(|condition| is_stored(condition.column));
+        let top = spec.top.filter(|top| are_all && is_stored(top.column) && is_selectable(spec.schema.field(top.column).data_type()));
+        let conditions = conditions.into_iter().filter(|condition| is_stored(condition.column)).collect();
+        Some(Pushed { conditions, top, is_given_up: AtomicBool::new(false), answers: Mutex::default() })
+    }
+}
+
+impl Scan {
+    fn pushing(&self) -> Option<&Pushed> {
+        self.pushed.as_ref().filter(|pushed| !pushed.is_given_up.load(Ordering::Relaxed))
+    }
+
+    fn rows_max(&self, segment: &SegmentMeta, row_group: usize) -> usize {
+        let rows = segment.row_groups[row_group].rows as usize;
+        if self.spec.pushdown == Pushdown::Always { rows } else { rows / ROWS_PER_FOUND }
+    }
+
+    /// Those of some columns that storage should send rows of; none if their pages had better be read.
+    fn columns_to_push(&self, segment: &SegmentMeta, row_group: usize, columns: &[usize]) -> Vec<usize> {
+        let read = |index: &usize| segment.page_read(row_group, self.column(*index).id);
+        let stored = columns.iter().copied().filter(|index| read(index).is_some());
+        if self.spec.pushdown == Pushdown::Always {
+            return stored.collect();
+        }
+        let page = |index: &usize| PageId { segment: segment.id, row_group: row_group as u32, column: self.column(*index).id };
+        let absent: Vec<usize> = stored.filter(|index| self.source.page_use(page(index)) != PageUse::Cached).collect();
+        let bytes: u64 = absent.iter().filter_map(read).map(|read| u64::from(read.length)).sum();
+        let are_new = absent.iter().all(|index| self.source.page_use(page(index)) == PageUse::New);
+        if are_new && bytes >= PAGE_BYTES_MIN { absent } else { vec![] }
+    }
+
+    /// The columns that no predicate reads, and whose pages are not to be prefetched: few of their rows will be asked for.
+    pub(super) fn late_columns(&self, segment: &SegmentMeta, row_group: usize) -> Vec<usize> {
+        match self.pushing().filter(|_| !self.filter_columns.is_empty()) {
+            Some(_) => self.columns_to_push(segment, row_group, &self.payload_columns),
+            None => vec![],
+        }
+    }
+
+    /// Whether storage filters the row group. The first call decides, and sends the request.
+    pub(super) fn is_pushed(self: &Arc<Self>, morsel: &Morsel) -> bool {
+        let (Some(pushed), Morsel::RowGroup { segment, row_group, .. }) = (&self.pushed, morsel) else { return false };
+        let mut answers = pushed.answers.lock();
+        let answer = answers.entry((segment.id, *row_group)).or_insert_with(|| {
+            let (columns, selection) = self.selection(segment, *row_group)?;
+            let (scan, morsel, segment, row_group) = (self.clone(), morsel.clone(), segment.clone(), *row_group);
+            let asking = quire_kit::task::spawn("pushdown", async move {
+                let found = if scan.is_over() { None } else { scan.ask(&segment, row_group, columns, selection).await };
+                if found.is_none() {
+                    scan.prefetch_instead(&morsel);
+                }
+                found
+            });
+            Some(async move { asking.await.ok().flatten() }.boxed().shared())
+        });
+        answer.is_some()
+    }
+
+    /// The rows that storage has left of the row group, if it has filtered it.
+    pub(super) async fn pushed_rows(self: &Arc<Self>, morsel: &Morsel) -> Option<Found> {
+        let Morsel::RowGroup { segment, row_group, .. } = morsel else { return None };
+        let pushed = self.pushed.as_ref().filter(|_| self.is_pushed(morsel))?;
+        let answer = pushed.answers.lock().insert((segment.id, *row_group), None);
+        answer??.await
+    }
+
+    /// The columns to ask for, and the selection over them.
+    fn selection(&self, segment: &SegmentMeta, row_group: usize) -> Option<(Vec<usize>, Selection)> {
+        let pushed = self.pushing()?;
+        let mut columns = self.columns_to_push(segment, row_group, &[self.filter_columns.as_slice(), &self.payload_columns].concat());
+        let tested = Selection::Where(pushed.conditions.clone(), pushed.top).columns();
+        // With the tested pages at hand, the scan finds the rows itself.
+        let is_needed = pushed.top.is_some() || tested.iter().any(|index| columns.contains(index));
+        if columns.is_empty() || !is_needed || tested.iter().any(|index| segment.column_ordinal(self.column(*index).id).is_none()) {
+            return None;
+        }
+        columns.retain(|index| !tested.contains(index));
+        let place = |column: usize| tested.binary_search(&column).expect("a selection lists the columns that it tests");
+        let conditions = pushed.conditions.iter().map(|condition| Condition { column: place(condition.column), ..condition.clone() });
+        // Storage does not know which rows are deleted, and all of them may be among the first.
+        let deleted = self.deleted.count_in(segment.row_id_min..=segment.row_id_max) as usize;
+        let top = pushed.top.map(|top| TopRows { column: place(top.column), rows: top.rows.saturating_add(deleted), ..top });
+        let selection = Selection::Where(conditions.collect(), top);
+        Some(([tested, columns].concat(), selection))
+    }
+
+    async fn ask(&self, segment: &SegmentMeta, row_group: usize, columns: Vec<usize>, selection: Selection) -> Option<Found> {
+        let filter = RowFilter {
+            table: segment.table,
+            segment: segment.id,
+            row_group: row_group as u32,
+            columns: columns.iter().map(|index| (self.column(*index).id, self.column(*index).ty)).collect(),
+            selection,
+            rows_max: self.rows_max(segment, row_group) as u32,
+        };
+        match self.source.filtered(&filter).await {
+            Filtered::Rows { positions, columns: values, moved_bytes } => {
+                ScanCounters::add(&self.counters.row_groups_pushed, 1);
+                ScanCounters::add(&self.counters.bytes_remote, moved_bytes as usize);
+                Some((positions, columns.into_iter().zip(values).collect()))
+            }
+            Filtered::TooMany => {
+                self.give_up_pushdown();
+                None
+            }
+            Filtered::Declined => None,
+        }
+    }
+
+    fn give_up_pushdown(&self) {
+        self.pushed.iter().for_each(|pushed| pushed.is_given_up.store(true, Ordering::Relaxed));
+    }
+
+    /// Of the rows that the predicates have left, the columns that no predicate reads, if storage sends them.
+    pub(super) async fn late_rows(&self, segment: &SegmentMeta, row_group: usize, slices: &[Slice]) -> Option<Found> {
+        let columns = Some(self.late_columns(segment, row_group)).filter(|columns| !columns.is_empty())?;
+        if slices.iter().map(Slice::survivors).sum::<usize>() > self.rows_max(segment, row_group) {
+            self.give_up_pushdown();
+            return None;
+        }
+        let positions = slices.iter().flat_map(|slice| {
+            let survives = |row: &usize| slice.mask.as_ref().is_none_or(|mask| mask.value(*row));
+            (0..slice.length).filter(survives).map(|row| (slice.offset + row) as u32)
+        });
+        self.ask(segment, row_group, columns, Selection::At(positions.collect())).await
+    }
+
+    /// Adds those of the `wanted` columns that found rows lack, and their ids. `pages` are those that have been read.
+    async fn complete(
+        &self,
+        (segment, row_group, first_row): (&Arc<SegmentMeta>, usize, u64),
+        (positions, columns): &mut Found,
+        wanted: &[usize],
+        pages: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<(), ScanError> {
+        let is_lacking = |index: &usize| *index < self.spec.table.columns.len() && !columns.contains_key(index);
+        let others: Vec<usize> = wanted.iter().copied().filter(is_lacking).collect();
+        self.read_columns(segment, row_group, &others, pages).await?;
+        for index in others {
+            columns.insert(index, take(&pages[&index], &*positions, None)?);
+        }
+        if self.row_ids || self.row_ids_filter || may_have_deletes(&self.deleted, segment) {
+            columns.insert(self.spec.table.columns.len(), self.ids_at(segment, row_group, first_row, positions).await?);
+        }
+        Ok(())
+    }
+}
+
+impl Reader {
+    /// Gives those of the rows that storage has left which are not deleted and satisfy all predicates.
+    pub(super) async fn give_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: Found) -> Result<(), ScanError> {
+        let (scan, mut slices) = (self.scan.clone(), vec![]);
+        if !found.0.is_empty() {
+            let wanted = [scan.filter_columns.as_slice(), &scan.payload_columns].concat();
+            scan.complete(place, &mut found, &wanted, &mut HashMap::new()).await?;
+            let ids = found.1.get(&scan.spec.table.columns.len());
+            let undeleted = ids.map(|ids| scan.deleted.absent_of(ids.as_primitive::<Int64Type>().values()).collect());
+            slices = self.select_slices(0..found.0.len(), undeleted, &found.1)?;
+        }
+        let (rows, left) = (place.0.row_groups[place.1].rows as usize, slices.iter().map(Slice::survivors).sum::<usize>());
+        ScanCounters::add(&scan.counters.rows_scanned, rows);
+        ScanCounters::add(&scan.counters.rows_filtered, rows.saturating_sub(left));
+        ScanCounters::add(&scan.counters.row_groups_filtered, usize::from(left == 0));
+        slices.into_iter().filter(|slice| slice.survivors() > 0).try_for_each(|slice| self.give(slice, &found.1))
+    }
+
+    /// Gives the rows of [`Scan::late_rows`].
+    pub(super) async fn give_late(
+        &mut self,
+        place: (&Arc<SegmentMeta>, usize, u64),
+        mut found: Found,
+        pages: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<(), ScanError> {
+        self.scan.complete(place, &mut found, &self.scan.spec.projection, pages).await?;
+        let (rows, step) = (found.0.len(), self.scan.spec.batch_rows);
+        (0..rows).step_by(step).try_for_each(|offset| self.give(Slice { offset, length: step.min(rows - offset), mask: None }, &found.1))
+    }
+}

@@ -1,0 +1,96 @@
+//! What this engine does for the tasks of distributed queries.
+
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use datafusion::common::{DataFusionError, Result, internal_datafusion_err};
+use datafusion::config::ConfigOptions;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::prelude::SessionConfig;
+use quire_client::StorageClient;
+use quire_distributed::{Host, RowGroup, ScanRows};
+use quire_functions::functions::count_memory_in;
+use quire_optimizer::{PhysicalRule, rules_of_run};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::execution::fresh_operators;
+use crate::execution::guarded_operators::union_order;
+use crate::table::page_reader::PageColumns;
+use crate::table::scan_exec::{ScanExec, begin_scans};
+
+type Plan = Arc<dyn ExecutionPlan>;
+type Filter = Arc<dyn PhysicalExpr>;
+
+/// This rule may add sorts and exchanges, and a task no longer knows what its inputs are like. So it runs before a plan is cut.
+const CHECK: &str = "SanityCheckPlan";
+
+/// The physical rules that run before a plan is cut into stages, and those that run on each task.
+pub(super) fn rules_around_cut(all: &[PhysicalRule]) -> (Vec<PhysicalRule>, Vec<PhysicalRule>) {
+    let (before, of_run) = rules_of_run(all);
+    let (check, after): (Vec<_>, Vec<_>) = of_run.iter().cloned().partition(|rule| rule.name() == CHECK);
+    ([before, &check].concat(), after)
+}
+
+pub(crate) struct TaskHost {
+    source: Arc<PageColumns>,
+    client: StorageClient,
+    config: SessionConfig,
+    rules: Vec<PhysicalRule>,
+}
+
+impl TaskHost {
+    /// `template` is the state that sessions begin with.
+    pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
+        let mut config = template.config().clone();
+        count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());
+        TaskHost { source, client, config, rules: rules_around_cut(template.physical_optimizers()).1 }
+    }
+}
+
+fn scan(plan: &dyn ExecutionPlan) -> Result<&ScanExec> {
+    plan.downcast_ref().ok_or_else(|| internal_datafusion_err!("{} does not travel to other nodes", plan.name()))
+}
+
+/// The coordinator's task must share no filter with the operators that are encoded for the other nodes.
+fn copied(plan: &Plan) -> Result<Plan> {
+    let inputs = plan.children().into_iter().map(copied).collect::<Result<Vec<_>>>()?;
+    if inputs.is_empty() { Ok(plan.clone()) } else { fresh_operators::over(plan, inputs) }
+}
+
+impl Host for TaskHost {
+    fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows> {
+        leaf.downcast_ref().map(ScanExec::shared_rows)
+    }
+
+    fn share(&self, whole: &dyn ExecutionPlan, row_groups: &[RowGroup], is_coordinators: bool) -> Result<Plan> {
+        Ok(Arc::new(scan(whole)?.share(row_groups, is_coordinators)))
+    }
+
+    fn encode_scan(&self, share: &dyn ExecutionPlan, filter: &dyn Fn(&Filter) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
+        scan(share)?.encode(self.client.known_view().map(|view| view.lsn).unwrap_or_default(), filter)
+    }
+
+    fn decode_scan(&self, bytes: &[u8], filter: &dyn Fn(&[u8], &Schema) -> Result<Filter>) -> Result<Plan> {
+        Ok(Arc::new(ScanExec::decode(bytes, filter, &self.source, &self.client)?))
+    }
+
+    fn config(&self) -> SessionConfig {
+        self.config.clone()
+    }
+
+    fn finish(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+        self.rules.iter().try_fold(copied(&plan)?, |plan, rule| rule.optimize(plan, options))
+    }
+
+    fn execute(&self, plan: Plan, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = union_order::execute(plan.clone(), context)?;
+        begin_scans(&plan).map(|()| rows)
+    }
+
+    fn sql_error(&self, error: DataFusionError) -> SqlError {
+        datafusion_error(error)
+    }
+}

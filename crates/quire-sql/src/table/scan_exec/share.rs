@@ -1,0 +1,119 @@
+//! A scan that several compute nodes share: each reads some row groups.
+
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use bytes::Bytes;
+use datafusion::common::{Result, internal_datafusion_err};
+use datafusion::physical_expr::PhysicalExpr;
+use quire_client::{ScanShare, StorageClient};
+use quire_distributed::{RowGroup, ScanRows};
+use quire_kit::threads;
+use quire_scan::{OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
+use quire_types::{Lsn, TableView};
+use serde::{Deserialize, Serialize};
+
+use super::{Expected, ScanExec, external};
+use crate::table::page_reader::PageColumns;
+
+type Filter = Arc<dyn PhysicalExpr>;
+
+/// A share on its way to its node.
+#[derive(Serialize, Deserialize)]
+struct Encoded {
+    /// A [`ScanShare`].
+    rows: Bytes,
+    /// The name of the column of row ids, if there is one.
+    row_id: Option<String>,
+    projection: Vec<usize>,
+    filters: Vec<Bytes>,
+    selectivity: f64,
+    limit: Option<usize>,
+    partitions: usize,
+    batch_rows: usize,
+    tabulated: bool,
+    /// Whether there is pushdown, and whether always.
+    pushdown: Option<bool>,
+}
+
+impl ScanExec {
+    pub(crate) fn shared_rows(&self) -> ScanRows {
+        let segments = self.spec.view.segments.iter().filter(|_| !self.spec.own.truncated);
+        let row_groups = segments.flat_map(|segment| {
+            segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
+        });
+        ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() }
+    }
+
+    /// The coordinator also reads the delta and the transaction's own rows.
+    pub(crate) fn share(&self, row_groups: &[RowGroup], is_coordinators: bool) -> ScanExec {
+        let mut share = self.anew();
+        share.spec.share = Some(Arc::new(row_groups.iter().map(|group| (group.segment, group.ordinal)).collect()));
+        if !is_coordinators {
+            (share.spec.delta, share.spec.own.batches, share.spec.own.segments) = (vec![], vec![], vec![]);
+        }
+        share
+    }
+
+    /// `lsn` is the scan's snapshot or a later one.
+    pub(crate) fn encode(&self, lsn: Lsn, filter: &dyn Fn(&Filter) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
+        let spec = &self.spec;
+        let row_groups = spec.share.clone().ok_or_else(|| internal_datafusion_err!("only a share of a scan travels"))?;
+        let mut deleted = spec.view.deleted.clone();
+        deleted.add(&spec.own.deleted);
+        let segments = spec.view.segments.iter().map(|segment| segment.id).collect();
+        let encoded = Encoded {
+            rows: ScanShare { table: spec.table.clone(), lsn, segments, row_groups, deleted }.encode().into(),
+            row_id: spec.schema.fields().get(spec.table.columns.len()).map(|field| field.name().clone()),
+            projection: spec.projection.clone(),
+            filters: self.filters.iter().map(|expr| filter(expr).map(Bytes::from)).collect::<Result<_>>()?,
+            selectivity: self.expected.selectivity,
+            limit: spec.limit,
+            partitions: self.properties.partitioning.partition_count(),
+            batch_rows: spec.batch_rows,
+            tabulated: spec.tabulated,
+            pushdown: (spec.pushdown != Pushdown::Off).then_some(spec.pushdown == Pushdown::Always),
+        };
+        Ok(rmp_serde::to_vec(&encoded).expect("a share is plain data"))
+    }
+
+    pub(crate) fn decode(
+        bytes: &[u8],
+        filter: &dyn Fn(&[u8], &Schema) -> Result<Filter>,
+        source: &Arc<PageColumns>,
+        client: &StorageClient,
+    ) -> Result<ScanExec> {
+        let encoded: Encoded = rmp_serde::from_slice(bytes).map_err(|error| internal_datafusion_err!("a malformed scan: {error}"))?;
+        let ScanShare { table, lsn, segments, row_groups, deleted } =
+            ScanShare::decode(&encoded.rows).map_err(|error| internal_datafusion_err!("{error}"))?;
+        let name = || table.name.clone();
+        let segments = threads::wait(client.segments(table.id, &segments, lsn));
+        let segments = segments.map_err(|error| external(ScanError::Manifest { table: name(), reason: error.to_string() }))?;
+        let segments = segments.ok_or_else(|| external(ScanError::SnapshotTooOld { table: name() }))?;
+        let view = Arc::new(TableView { segments, deleted, ..TableView::default() });
+        let row_id = encoded.row_id.map(|name| Arc::new(row_id_field().with_name(name)));
+        let schema = Arc::new(Schema::new(table.arrow_schema().fields().iter().cloned().chain(row_id).collect::<Vec<_>>()));
+        let filters = encoded.filters.iter().map(|bytes| filter(bytes, &schema)).collect::<Result<_>>()?;
+        let statistics = source.statistics.of(&table, &schema, &view, &OwnRows::default(), || None);
+        let expected = Expected { table: Arc::new(statistics.to_inexact()), selectivity: encoded.selectivity };
+        let spec = ScanSpec {
+            table,
+            schema,
+            view,
+            delta: vec![],
+            own: OwnRows::default(),
+            projection: encoded.projection,
+            parts: vec![],
+            predicates: vec![],
+            batch_rows: encoded.batch_rows,
+            limit: encoded.limit,
+            tabulated: encoded.tabulated,
+            ordered: None,
+            first: None,
+            top: None,
+            pushdown: encoded.pushdown.map_or(Pushdown::Off, |always| if always { Pushdown::Always } else { Pushdown::Auto }),
+            share: Some(row_groups),
+        };
+        ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)
+    }
+}

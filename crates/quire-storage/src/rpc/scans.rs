@@ -1,0 +1,167 @@
+//! Pushdown: a node filters a row group for a compute node, with processor time that commits can spare.
+
+use std::collections::HashMap;
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
+use arrow::compute::take;
+use arrow::datatypes::{Field, Schema};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
+use quire_kit::task;
+use quire_proto::v1;
+use quire_proto::v1::scan_reply::Outcome;
+use quire_segment::{Footer, SegmentError, decode, decode_packed, encode_rows, selected_rows, unpack};
+use quire_types::{ColumnId, FIELD_COLUMN_ID, Lsn, READ_BYTES_MAX, RowFilter, SegmentMeta, SqlType, View, bytes_of, compact};
+use tokio::sync::Semaphore;
+use tonic::Status;
+
+use crate::pages::PageStore;
+
+/// Scans that read pages or wait for a processor. Each holds at most [`READ_BYTES_MAX`] of pages.
+const OPEN_MAX: usize = 64;
+/// While the log grows by more entries than these in [`SAMPLE`], 200 a second, the node declines all scans.
+const ENTRIES_MAX: u64 = 50;
+const SAMPLE: Duration = Duration::from_millis(250);
+
+/// The scans of one node.
+pub(crate) struct Scans {
+    view: Box<dyn Fn() -> Arc<View> + Send + Sync>,
+    open: Semaphore,
+    /// Half of the processors.
+    decoders: Arc<Semaphore>,
+    /// When the log was last looked at, its end then, and whether it had grown fast.
+    sample: Mutex<(Instant, Lsn, bool)>,
+}
+
+/// A row group that is being filtered.
+struct Filtered {
+    filter: RowFilter,
+    segment: Arc<SegmentMeta>,
+    footer: Footer,
+}
+
+impl Scans {
+    pub(crate) fn new(view: Box<dyn Fn() -> Arc<View> + Send + Sync>) -> Scans {
+        let decoders = (std::thread::available_parallelism().map_or(1, usize::from) / 2).max(1);
+        let sample = Mutex::new((clock::now(), view().lsn, false));
+        Scans { view, open: Semaphore::new(OPEN_MAX), decoders: Arc::new(Semaphore::new(decoders)), sample }
+    }
+
+    pub(super) async fn answer(&self, store: &PageStore, filter: RowFilter) -> Result<v1::ScanReply, Status> {
+        let view = (self.view)();
+        let segment = view.tables.get(&filter.table).and_then(|rows| rows.segments.iter().find(|segment| segment.id == filter.segment));
+        let mut reply = match (segment, self.open.try_acquire()) {
+            (Some(segment), Ok(_open)) if !self.has_many_commits(view.lsn) => self.scan(store, filter, segment.clone()).await?,
+            _ => without_rows(Outcome::Declined),
+        };
+        reply.checksum = reply.checksum_of_rows();
+        let outcome = match reply.outcome() {
+            Outcome::Declined => "declined",
+            Outcome::TooMany => "too_many",
+            Outcome::Found => "found",
+        };
+        metrics::counter!("quire_storage_scans_total", "outcome" => outcome).increment(1);
+        metrics::counter!("quire_storage_scan_bytes_total").increment(reply.rows.len() as u64);
+        Ok(reply)
+    }
+
+    fn has_many_commits(&self, lsn: Lsn) -> bool {
+        let mut sample = self.sample.lock();
+        let (then, lsn_then, _) = *sample;
+        let samples = clock::since(then).div_duration_f64(SAMPLE);
+        let are_many = lsn.0.saturating_sub(lsn_then.0) as f64 > ENTRIES_MAX as f64 * samples.max(1.0);
+        if samples >= 1.0 {
+            *sample = (clock::now(), lsn, are_many);
+        }
+        sample.2 || are_many
+    }
+
+    async fn scan(&self, store: &PageStore, filter: RowFilter, segment: Arc<SegmentMeta>) -> Result<v1::ScanReply, Status> {
+        let reads = filter.columns.iter().map(|(id, _)| segment.page_read(filter.row_group as usize, *id)).collect::<Option<Vec<_>>>();
+        let reads = reads.ok_or_else(|| Status::invalid_argument("the segment has no such page"))?;
+        if reads.iter().map(|read| read.length as usize).sum::<usize>() > READ_BYTES_MAX {
+            return Ok(without_rows(Outcome::Declined));
+        }
+        let pages = |columns: Vec<usize>| {
+            try_join_all(columns.into_iter().map(|at| {
+                let read = reads[at];
+                async move { store.read(read).await.map(|(page, _)| (at, page)).map_err(|error| Status::unavailable(error.to_string())) }
+            }))
+        };
+        let tested: HashMap<usize, Bytes> = pages(filter.selection.columns()).await?.into_iter().collect();
+        let others = (0..reads.len()).filter(|at| !tested.contains_key(at)).collect();
+        let (filtered, positions, mut all) = self
+            .compute(move || {
+                let filtered = Filtered { footer: Footer::parse(&segment)?, filter, segment };
+                let positions = filtered.positions(&tested)?;
+                Ok((filtered, positions, tested))
+            })
+            .await?;
+        if positions.is_empty() || positions.len() > filtered.filter.rows_max as usize {
+            return Ok(without_rows(if positions.is_empty() { Outcome::Found } else { Outcome::TooMany }));
+        }
+        all.extend(pages(others).await?);
+        self.compute(move || filtered.reply(&positions, &all)).await
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, SegmentError> + Send + 'static) -> Result<T, Status> {
+        let turn = self.decoders.clone().acquire_owned().await.map_err(|_| Status::unavailable("shutting down"))?;
+        // The work goes on when the caller leaves, and keeps its turn.
+        let (done, _turn) = task::blocking(move || (work(), turn)).await;
+        done.map_err(|error| Status::invalid_argument(error.to_string()))
+    }
+}
+
+impl Filtered {
+    fn positions(&self, pages: &HashMap<usize, Bytes>) -> Result<UInt32Array, SegmentError> {
+        let row_group = self.filter.row_group as usize;
+        // The two ends of a range are two conditions on one column.
+        let mut last: Option<(usize, ArrayRef)> = None;
+        selected_rows(&self.filter.selection, self.segment.row_groups[row_group].rows as usize, |at| {
+            let (id, ty) = self.filter.columns[at];
+            let values = match last.take().filter(|(decoded, _)| *decoded == at) {
+                Some((_, values)) => values,
+                None => decode(&self.footer, &self.segment, row_group, id, ty, pages[&at].clone())?,
+            };
+            last = Some((at, values.clone()));
+            Ok(values)
+        })
+    }
+
+    fn reply(&self, positions: &UInt32Array, pages: &HashMap<usize, Bytes>) -> Result<v1::ScanReply, SegmentError> {
+        let (mut fields, mut columns, mut bytes) = (vec![], vec![], 0);
+        for (at, &(id, ty)) in self.filter.columns.iter().enumerate() {
+            let page = decode_packed(&self.footer, &self.segment, self.filter.row_group as usize, id, ty, pages[&at].clone())?;
+            let values = unpack(&take(&page, positions, None)?, &ty.arrow())?;
+            bytes += bytes_of(&values);
+            if bytes > READ_BYTES_MAX / 2 {
+                return Ok(without_rows(Outcome::TooMany));
+            }
+            columns.push(compact(&RecordBatch::try_from_iter([("", values)])?)?.column(0).clone());
+            fields.push(field(id, ty));
+        }
+        let rows = encode_rows(&RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)?;
+        if rows.len() > READ_BYTES_MAX {
+            return Ok(without_rows(Outcome::TooMany));
+        }
+        let mut frame = lz4_flex::frame::FrameEncoder::new(vec![]);
+        frame.write_all(&rows).expect("writing to a vector does not fail");
+        let rows = frame.finish().expect("writing to a vector does not fail").into();
+        Ok(v1::ScanReply { outcome: Outcome::Found as i32, positions: positions.values().to_vec(), rows, checksum: 0 })
+    }
+}
+
+fn field(id: ColumnId, ty: SqlType) -> Field {
+    let mut field = ty.field("", true);
+    field.metadata_mut().insert(FIELD_COLUMN_ID.to_string(), id.0.to_string());
+    field
+}
+
+fn without_rows(outcome: Outcome) -> v1::ScanReply {
+    v1::ScanReply { outcome: outcome as i32, ..Default::default() }
+}

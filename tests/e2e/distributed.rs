@@ -1,0 +1,221 @@
+//! One query on several compute nodes, and filters at storage. `make distributed` and `make distributed-sql` compare many more answers.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::{StreamExt, TryStreamExt};
+use quire_tests::{Cluster, lines, program, sqlstate, until_lines};
+use tokio_postgres::Client;
+
+use crate::peers::{named, pid_of};
+
+const ALWAYS: &str = "SET quire.distribute = always; SET quire.pushdown = always";
+const OFF: &str = "SET quire.distribute = off; SET quire.pushdown = off";
+/// It computes on every node until it is cancelled.
+const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.k + y.k + z.k < 0";
+
+/// Three nodes, and two tables in three segments each.
+async fn three_nodes() -> Result<(Cluster, Client)> {
+    let builder = named(3).storage_flag("--seal-rows", "50").storage_flag("--seal-parts", "3");
+    let cluster = builder.start().await?;
+    let client = cluster.connect(0).await?;
+    let tables = "CREATE TABLE t (id int PRIMARY KEY, k int, price numeric(9, 2), note text, at timestamptz);
+        INSERT INTO t SELECT i, nullif(i % 97, 0), i / 7.0, 'note ' || i, timestamptz '2026-01-01 00:00Z' + i * interval '17 min'
+            FROM generate_series(1, 9000) i;
+        CREATE TABLE few (k int, name text);
+        INSERT INTO few SELECT i % 120, 'name ' || i % 150 FROM generate_series(1, 180) i";
+    client.batch_execute(tables).await?;
+    cluster.sealed().await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["3"]).await?;
+    client.batch_execute(ALWAYS).await?;
+    Ok((cluster, client))
+}
+
+async fn metric(cluster: &mut Cluster, node: usize, name: &str) -> Result<u64> {
+    Ok(program::metric(&cluster.compute(node).metrics().await?, name, &[]))
+}
+
+/// Waits until the two other nodes have tasks, or none.
+async fn until_tasks(cluster: &mut Cluster, wanted: bool, within: Duration) -> Result<()> {
+    let began = Instant::now();
+    for node in [1, 2] {
+        while (metric(cluster, node, "quire_distributed_tasks").await? > 0) != wanted {
+            ensure!(began.elapsed() < within, "node {node} has tasks: {}", !wanted);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+    Ok(())
+}
+
+/// The query gives the rows of one node, and really uses the others.
+async fn is_alike(cluster: &mut Cluster, client: &Client, query: &str) -> Result<()> {
+    client.batch_execute(OFF).await?;
+    let alone = lines(client, query).await?;
+    client.batch_execute(ALWAYS).await?;
+    let before = metric(cluster, 1, "quire_distributed_tasks_total").await?;
+    let together = lines(client, query).await?;
+    ensure!(!alone.is_empty() && together == alone, "{query}: {together:?} instead of {alone:?}");
+    ensure!(metric(cluster, 1, "quire_distributed_tasks_total").await? > before, "{query} is not distributed");
+    ensure!(metric(cluster, 0, "quire_distributed_fallbacks_total").await? == 0, "{query} ran again on one node");
+    Ok(())
+}
+
+#[tokio::test]
+async fn answers_are_those_of_one_node_with_deltas_deletes_and_own_writes() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let queries = [
+        "SELECT k, count(*), sum(price), min(note) FROM t GROUP BY k ORDER BY k",
+        "SELECT id, note FROM t WHERE k = 5 AND note LIKE '%1%' ORDER BY price DESC LIMIT 7",
+        "SELECT id FROM t ORDER BY price DESC LIMIT 3",
+        "SELECT name, count(*) FROM t JOIN few USING (k) GROUP BY name ORDER BY name",
+        "SELECT count(*), count(y.id) FROM t x LEFT JOIN t y ON y.id = x.id + 4000",
+        "SELECT * FROM few WHERE EXISTS (SELECT FROM t WHERE t.k = few.k AND t.id > 8950) ORDER BY 1, 2",
+        "SELECT * FROM few WHERE NOT EXISTS (SELECT FROM t WHERE t.k = few.k AND t.id > 8950) ORDER BY 1, 2",
+        "SELECT count(*) FROM t WHERE price > (SELECT avg(price) FROM t WHERE k < 50)",
+        "SELECT to_char(at, 'YYYY-MM-DD'), min(at::text), count(*) FROM t WHERE k < 9 GROUP BY 1 ORDER BY 1",
+        "SELECT k, rank() OVER (ORDER BY sum(price), k) FROM t GROUP BY k ORDER BY 2",
+        "SELECT count(*) FROM t, (SELECT k FROM t LIMIT 10) some",
+        "SELECT 'rows', count(*) FROM t WHERE k > 1 UNION ALL SELECT 'names', count(DISTINCT name) FROM few",
+    ];
+    let changes = [
+        "SET TimeZone = 'Asia/Tokyo'; SET DateStyle = 'German'",
+        "DELETE FROM t WHERE id IN (9000, 8999, 102, 5); UPDATE t SET k = 5 WHERE id % 500 = 1; INSERT INTO few VALUES (5, 'new')",
+        "BEGIN; DELETE FROM t WHERE id > 8990 OR k = 7; INSERT INTO t VALUES (10000, 5, 5000, 'own 1', '2026-05-05')",
+    ];
+    for change in changes {
+        client.batch_execute(change).await?;
+        for query in queries {
+            is_alike(&mut cluster, &client, query).await?;
+        }
+    }
+    let before = metric(&mut cluster, 0, "quire_distributed_queries_total").await?;
+    client
+        .batch_execute("COMMIT; CREATE TABLE copied AS SELECT id FROM t WHERE k = 3; INSERT INTO copied SELECT id FROM t WHERE k = 4")
+        .await?;
+    ensure!(metric(&mut cluster, 0, "quire_distributed_queries_total").await? == before + 2);
+    ensure!(lines(&client, "SELECT count(*) FROM copied").await? == lines(&client, "SELECT count(*) FROM t WHERE k IN (3, 4)").await?);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_snapshot_is_the_same_on_every_node() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let query = "SELECT count(*), sum(k) FROM t WHERE k > 0";
+    client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
+    let before = lines(&client, query).await?;
+    let writer = cluster.connect(1).await?;
+    writer.batch_execute("UPDATE t SET k = k + 1; DELETE FROM t WHERE id % 2 = 0").await?;
+    cluster.sealed().await?;
+    is_alike(&mut cluster, &client, query).await?;
+    ensure!(lines(&client, query).await? == before && lines(&writer, query).await? != before);
+    client.batch_execute("COMMIT").await?;
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn explain_shows_stages_or_why_there_are_none() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let plan = async |query: &str| Ok::<_, anyhow::Error>(lines(&client, &format!("EXPLAIN {query}")).await?.join("\n"));
+    let ran = plan("(ANALYZE, COSTS OFF, TIMING OFF) SELECT id FROM t WHERE k > 0").await?;
+    ensure!(ran.contains("Nodes: c1, ") && ran.contains("Seq Scan on t (actual rows=8908 "), "{ran}");
+    ensure!(["c1", "c2", "c3"].iter().all(|node| ran.contains(&format!("Node {node}: rows=29"))), "{ran}");
+    for (query, reason) in [
+        ("SELECT sum(random() * k) FROM t", "it calls a volatile function"),
+        ("SELECT * FROM t FOR UPDATE", "it locks rows"),
+        ("SELECT k FROM t GROUP BY k LIMIT 4294967296", "so large a limit"),
+        ("SELECT count(*) FROM t, pg_class", "it reads a system catalog"),
+    ] {
+        let shown = plan(query).await?;
+        ensure!(shown.contains(&format!("Not Distributed: {reason}")), "{shown}");
+    }
+    client.batch_execute("RESET quire.distribute").await?;
+    ensure!(plan("VERBOSE SELECT sum(k) FROM t").await?.contains("Not Distributed: it reads too few rows"));
+    ensure!(!plan("SELECT sum(k) FROM t").await?.contains("Distributed"));
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn errors_keep_their_sqlstate_and_a_cancel_ends_all_tasks() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    // One of these rows is on each node.
+    for id in [1, 4500, 9000] {
+        ensure!(sqlstate(&client, &format!("SELECT sum(1 / (id - {id})) FROM t")).await? == "22012");
+    }
+    ensure!(sqlstate(&client, "SELECT count(*) FROM t WHERE k = (SELECT k FROM few)").await? == "21000");
+    let (watcher, pid) = (cluster.connect(1).await?, pid_of(&client).await?);
+    let cancel = async {
+        until_tasks(&mut cluster, true, Duration::from_secs(30)).await?;
+        Ok(watcher.batch_execute(&format!("SELECT pg_cancel_backend({pid})")).await?)
+    };
+    ensure!(tokio::try_join!(sqlstate(&client, ENDLESS), cancel)?.0 == "57014");
+    until_tasks(&mut cluster, false, Duration::from_secs(5)).await?;
+    let before = cluster.compute(2).processor_time()?;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    ensure!(cluster.compute(2).processor_time()? - before < Duration::from_millis(300), "a task goes on");
+    ensure!(metric(&mut cluster, 0, "quire_distributed_fallbacks_total").await? == 0);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_node_that_hangs_or_dies_before_the_first_row_costs_only_time() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let query = "SELECT count(*) FROM t WHERE k > 0";
+    is_alike(&mut cluster, &client, query).await?;
+    cluster.compute(1).pause()?;
+    ensure!(lines(&client, query).await? == ["8908"]);
+    cluster.compute(1).kill9()?;
+    cluster.compute(2).kill9()?;
+    ensure!(lines(&client, query).await? == ["8908"]);
+    ensure!(metric(&mut cluster, 0, "quire_distributed_fallbacks_total").await? >= 1);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn after_the_first_row_a_draining_node_ends_its_task_and_a_dead_one_is_an_error() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    // Far more than the buffers between the nodes hold.
+    let query = "SELECT repeat(note, 30), name FROM t, few WHERE few.k + t.k >= 0 AND few.k < 30";
+    let expected = lines(&client, &format!("SELECT count(*) FROM ({query}) q")).await?;
+    let mut rows = Box::pin(client.query_raw::<_, i32, _>(query, []).await?);
+    rows.try_next().await?;
+    cluster.compute(1).drain()?;
+    let count = rows.try_fold(1, async |count, _| Ok(count + 1)).await?;
+    ensure!(expected == [count.to_string()]);
+    ensure!(cluster.compute(1).ended().await? == Some(0));
+
+    let mut rows = Box::pin(client.query_raw::<_, i32, _>(query, []).await?);
+    rows.try_next().await?;
+    cluster.compute(2).kill9()?;
+    let error = rows.filter_map(async |row| row.err()).boxed_local().next().await;
+    ensure!(error.as_ref().and_then(|error| error.code()).is_some_and(|code| code.code() == "40001"), "{error:?}");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn storage_filters_pages_the_first_time_and_sends_them_the_second() -> Result<()> {
+    let mut cluster = named(2).start().await?;
+    let table = "CREATE TABLE t (id int PRIMARY KEY, k int, note text);
+        INSERT INTO t SELECT i, (i::bigint * 7919 % 100003)::int, md5(i::text) FROM generate_series(1, 200000) i";
+    cluster.connect(0).await?.batch_execute(table).await?;
+    cluster.sealed().await?;
+    for query in [
+        "SELECT * FROM t WHERE k = 77 ORDER BY id",
+        "SELECT * FROM t ORDER BY k DESC, id LIMIT 5",
+        // Storage cannot test this one, and is told which rows are left.
+        "SELECT * FROM t WHERE k % 50000 = 77 ORDER BY id",
+    ] {
+        cluster.compute(1).stop().await?;
+        std::fs::remove_dir_all(cluster.cache_dir(1))?;
+        cluster.compute(1).restart().await?;
+        let (client, mut runs) = (cluster.connect(1).await?, vec![]);
+        for _ in 0..3 {
+            let rows = lines(&client, query).await?;
+            let pages = metric(&mut cluster, 1, "quire_client_page_bytes_total").await?;
+            runs.push((rows, pages + metric(&mut cluster, 1, "quire_client_scan_bytes_total").await?));
+        }
+        let [(filtered, first), (whole, second), (cached, third)] = &runs[..] else { unreachable!("there are three runs") };
+        ensure!(!filtered.is_empty() && filtered == whole && whole == cached, "{query}: {runs:?}");
+        ensure!(first * 4 < *second && third == second, "{query}: {first}, {second} and {third} bytes have moved");
+    }
+    cluster.stop().await
+}

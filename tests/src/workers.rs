@@ -1,0 +1,53 @@
+//! `QUIRE_TEST_WORKERS=2` runs tests of SQL on several compute nodes: each `quire dev` gets so many more as processes of their own, cuts
+//! its rows into a segment for each node, and its sessions distribute and push down whatever they can.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::ports::Ports;
+use crate::{Process, connect, until_lines};
+
+/// Rows are in segments by then, unless the machine is busy. Answers do not depend on it, only how many queries are distributed.
+const SEALED_AFTER: Duration = Duration::from_millis(30);
+
+/// The flags of `quire dev` for such a run.
+pub(crate) const FLAGS: [(&str, &str); 3] = [("--seal-rows", "1"), ("--seal-age", "3ms"), ("--seal-parts", "3")];
+/// What a session's startup message says in such a run.
+pub(crate) const OPTIONS: &str = "options\0-c quire.distribute=always -c quire.pushdown=always\0";
+
+/// How many compute processes are added; 0 in a usual run.
+pub fn count() -> u16 {
+    std::env::var("QUIRE_TEST_WORKERS").map_or(0, |count| count.parse().expect("QUIRE_TEST_WORKERS is a number"))
+}
+
+/// Starts them, and waits until the compute node at `first` knows them.
+pub(crate) async fn start(storage: SocketAddr, first: SocketAddr, dir: &Path, allowed: &[String]) -> Result<(Vec<Process>, Ports)> {
+    let (mut workers, mut ports) = (vec![], Ports::claim()?);
+    for number in 1..=count() {
+        let (listen, http) = (ports.take(1)?, ports.take(1)?);
+        let command = format!("compute --storage {storage} --listen {listen} --http {http} --touch-memory 0 --memory-limit 1GiB");
+        let mut worker = Process::new(&format!("worker-{number}"), command.split(' ').map(Into::into).collect(), &[], http, dir);
+        allowed.iter().for_each(|text| worker.allow_log(text));
+        worker.restart().await?;
+        workers.push(worker);
+    }
+    until_lines(&connect(&first.to_string()).await?, "SELECT count(*) FROM quire_nodes", &[&(count() + 1).to_string()]).await?;
+    Ok((workers, ports))
+}
+
+/// How many queries a node has distributed, and how many of them have then run on that node alone.
+pub async fn distributed(node: &Process) -> Result<(u64, u64)> {
+    let metrics = node.metrics().await?;
+    let total = |name: &str| {
+        metrics.lines().filter(|line| line.starts_with(name)).filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+    };
+    Ok((total("quire_distributed_queries_total"), total("quire_distributed_fallbacks_total")))
+}
+
+/// After a write, and before the queries that are to be distributed.
+pub async fn wait_for_seals() {
+    tokio::time::sleep(SEALED_AFTER).await;
+}
