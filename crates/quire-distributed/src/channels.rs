@@ -148,8 +148,9 @@ impl WorkerChannel for Channel {
         let (mut client, headers) = self.remote(&work, request.task_key).map_err(failed)?;
         let ExecuteTaskRequest { task_key, target_partition_start: start, target_partition_end: end, producer_head } = request;
         // Operators of the coordinator, a merge for instance, may wait for one partition while another fills the buffer of their common call.
-        let reads_all =
-            matches!(producer_head, ProducerHead::BroadcastExec { .. }) || DistributedTaskContext::from_ctx(context).task_count > 1;
+        let reads_all = matches!(producer_head, ProducerHead::BroadcastExec { .. })
+            || DistributedTaskContext::from_ctx(context).task_count > 1
+            || work.coalesced.contains(&task_key.stage_id);
         let (step, mut partitions) = (if reads_all { (end - start).max(1) } else { 1 }, vec![]);
         for first in (start..end).step_by(step) {
             let producer_head = producer_head.clone();

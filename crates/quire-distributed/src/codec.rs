@@ -19,11 +19,14 @@ use datafusion_proto::physical_plan::to_proto::serialize_physical_expr_with_conv
 use datafusion_proto::physical_plan::{
     PhysicalExtensionCodec, PhysicalPlanDecodeContext, PhysicalPlanNodeExt, PhysicalProtoConverterExtension,
 };
+use datafusion_proto::protobuf::partitioning::PartitionMethod;
 use datafusion_proto::protobuf::physical_expr_node::ExprType;
+use datafusion_proto::protobuf::physical_plan_node::PhysicalPlanType;
 use datafusion_proto::protobuf::{self, PhysicalExprNode, PhysicalExtensionExprNode, PhysicalPlanNode};
 use prost::Message;
 use quire_optimizer::Marker;
 
+use crate::calls::is_partition_count;
 use crate::semi_joins::{AgreedExec, NumberedExec, PartialJoinExec};
 use crate::task::TaskExec;
 use crate::{Arc, Expr, Node, Plan};
@@ -114,6 +117,9 @@ impl PhysicalProtoConverterExtension for Codec {
     }
 
     fn proto_to_execution_plan(&self, plan: &PhysicalPlanNode, context: &PhysicalPlanDecodeContext<'_>) -> Result<Plan> {
+        if !plan.physical_plan_type.as_ref().is_some_and(is_listed) {
+            return Err(malformed("an operator that does not travel"));
+        }
         self.default_proto_to_execution_plan(plan, context)
     }
 
@@ -139,6 +145,9 @@ impl PhysicalProtoConverterExtension for Codec {
     }
 
     fn proto_to_physical_expr(&self, expr: &PhysicalExprNode, schema: &Schema, context: &PhysicalPlanDecodeContext<'_>) -> Result<Expr> {
+        if matches!(&expr.expr_type, Some(ExprType::Column(column)) if column.index as usize >= schema.fields().len()) {
+            return Err(malformed("a column that its input does not have"));
+        }
         let Some(ExprType::Extension(extension)) = &expr.expr_type else {
             return self.default_proto_to_physical_expr(expr, schema, context);
         };
@@ -159,6 +168,22 @@ impl PhysicalProtoConverterExtension for Codec {
             (_, Some(cast)) => Ok(Arc::new(CastExpr::new_with_target_field(cast.expr().clone(), field, None))),
             _ => Err(malformed("an unknown expression")),
         }
+    }
+}
+
+/// The operators of the [allow-list](crate::portable), as their receiver sees them.
+fn is_listed(operator: &PhysicalPlanType) -> bool {
+    use PhysicalPlanType as Operator;
+    match operator {
+        Operator::Repartition(exchange) => match exchange.partitioning.as_ref().and_then(|parts| parts.partition_method.as_ref()) {
+            Some(PartitionMethod::RoundRobin(count)) => is_partition_count(*count),
+            Some(PartitionMethod::Hash(hash)) => is_partition_count(hash.partition_count),
+            _ => false,
+        },
+        Operator::Projection(_) | Operator::Filter(_) | Operator::Aggregate(_) | Operator::Sort(_) | Operator::LocalLimit(_) => true,
+        Operator::HashJoin(_) | Operator::NestedLoopJoin(_) | Operator::CrossJoin(_) => true,
+        Operator::Merge(_) | Operator::Union(_) | Operator::Interleave(_) | Operator::Extension(_) => true,
+        _ => false,
     }
 }
 

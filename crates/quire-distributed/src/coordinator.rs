@@ -39,6 +39,8 @@ pub(crate) struct Query {
     pub(crate) stages: Plan,
     /// The library's ids of the query and of its scalar subqueries.
     pub(crate) ids: Vec<u128>,
+    /// The stages whose reader takes rows of all partitions as they come.
+    pub(crate) coalesced: Vec<usize>,
     pub(crate) local: Plan,
     pub(crate) progress: Arc<Progress>,
 }
@@ -92,7 +94,7 @@ struct Run {
 impl Run {
     fn start(query: Arc<Query>, context: Arc<TaskContext>) -> Result<Run> {
         metrics::counter!("quire_distributed_queries_total").increment(1);
-        let lease = Work::new(&query.node, Some(context.clone())).lease(false);
+        let lease = Work::new(&query.node, Some(context.clone()), query.coalesced.clone()).lease(false);
         lease.work.list(&query.ids);
         let config = (context.session_config().clone())
             .with_distributed_option_extension(library_config())

@@ -67,12 +67,20 @@ impl Node {
             .with_distributed_option_extension(library)
             .with_distributed_desired_task_count_handler(tasks.clone())
             .with_distributed_scale_up_leaf_node_handler(tasks.clone());
-        let mut cutter = Cutter { node: self, config, stages: 0, ids: vec![] };
+        let mut cutter = Cutter { node: self, config, stages: 0, ids: vec![], coalesced: vec![] };
         let stages = cutter.with_subqueries(plan).await?;
         if cutter.ids.is_empty() {
             return Ok(Cut::Local(tasks.obstacle.get().cloned()));
         }
-        let query = Query { node: self.clone(), team, stages, ids: cutter.ids, local, progress: Arc::new(Progress::up_to(cutter.stages)) };
+        let query = Query {
+            node: self.clone(),
+            team,
+            stages,
+            ids: cutter.ids,
+            coalesced: cutter.coalesced,
+            local,
+            progress: Arc::new(Progress::up_to(cutter.stages)),
+        };
         Ok(Cut::Distributed(Arc::new(CoordinatorExec(Arc::new(query)))))
     }
 }
@@ -84,6 +92,7 @@ struct Cutter<'a> {
     stages: usize,
     /// Of the plans that use other nodes.
     ids: Vec<u128>,
+    coalesced: Vec<usize>,
 }
 
 impl Cutter<'_> {
@@ -117,6 +126,9 @@ impl Cutter<'_> {
         let last = if cut.is::<DistributedExec>() { cut.children()[0].clone() } else { cut };
         let mut id = None;
         let numbered = (Arc::new(NetworkCoalesceExec::try_new(last, 1, 1)?) as Plan).transform_up(|operator| {
+            if operator.is::<CoalescePartitionsExec>() && operator.fetch().is_none() {
+                self.coalesced.extend(operator.children()[0].as_network_boundary().map(|boundary| boundary.input_stage().num()));
+            }
             let Some(boundary) = operator.as_network_boundary() else { return Ok(Transformed::no(operator)) };
             let Stage::Local(mut stage) = boundary.input_stage().clone() else { return internal_err!("a stage has been sent already") };
             self.stages += 1;

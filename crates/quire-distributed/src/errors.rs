@@ -41,11 +41,12 @@ impl Failure {
                 (error.detail, error.hint, error.context) = (detail, hint, context);
                 error
             }
-            Failure::Lost { node, reason } | Failure::Refused { node, reason } => {
-                SqlError::new("40001", format!("compute node \"{}\" was lost during the query", name(node)))
-                    .with_detail(reason)
-                    .with_hint("The result is incomplete. Run the query again.")
+            Failure::Refused { node, reason } => {
+                SqlError::internal(format!("compute node \"{}\" has refused a task of the query: {reason}", name(node)))
             }
+            Failure::Lost { node, reason } => SqlError::new("40001", format!("compute node \"{}\" was lost during the query", name(node)))
+                .with_detail(reason)
+                .with_hint("The result is incomplete. Run the query again."),
         }
     }
 }

@@ -44,6 +44,8 @@ mod task;
 mod port;
 pub use port::TaskPort;
 
+mod calls;
+
 mod errors;
 
 mod shown;

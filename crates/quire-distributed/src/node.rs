@@ -12,6 +12,7 @@ use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use tokio::sync::watch;
 
+use crate::calls::NODES_MAX;
 use crate::portable::Registry;
 use crate::work::Work;
 use crate::{Arc, Host};
@@ -68,7 +69,7 @@ impl Node {
         avoided.retain(|_, since| clock::since(*since) < AVOIDED_FOR);
         let known = self.known.borrow().clone();
         let others = known.iter().filter(|peer| self.is_mate(peer) && !avoided.contains_key(&peer.id));
-        std::iter::once(self.peers.own()).chain(others.cloned()).collect()
+        std::iter::once(self.peers.own()).chain(others.cloned()).take(NODES_MAX).collect()
     }
 
     /// Proxies have no group.

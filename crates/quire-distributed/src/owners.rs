@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::RowGroup;
 
 /// No node gets more than so many percent of the mean, while another has room: a stage takes as long as its slowest task.
-const LOAD_PERCENT_MAX: u64 = 105;
+const LOAD_PERCENT_MAX: u64 = 102;
 
 /// The row groups of each node, in the order of their names as given.
 pub(crate) fn shares(row_groups: &[RowGroup], names: &[String]) -> Vec<Vec<RowGroup>> {
@@ -49,7 +49,7 @@ mod tests {
     fn each_row_group_has_one_owner_whoever_coordinates() {
         let (shares, turned) = (shares_of(&["a", "b", "c", "d"]), shares_of(&["c", "a", "b", "d"]));
         assert!(row_groups().iter().all(|group| shares.iter().filter(|share| share.contains(group)).count() == 1));
-        assert!(shares.iter().all(|share| share.len() <= 210));
+        assert!(shares.iter().all(|share| share.len() <= 204));
         assert_eq!((&shares[0], &shares[2]), (&turned[1], &turned[0]));
     }
 

@@ -3,13 +3,10 @@
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
-use datafusion_proto::protobuf::Partitioning;
-use datafusion_proto::protobuf::partitioning::PartitionMethod;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use http::{Request, Response};
-use http_body_util::{BodyExt, BodyStream, Full, Limited, StreamBody};
-use prost::Message;
+use http_body_util::{BodyStream, StreamBody};
 use quire_client::is_same_secret;
 use quire_kit::threads;
 use tonic::Status;
@@ -17,64 +14,13 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::{Service, ServiceExt};
 
+use crate::calls::{MESSAGE_BYTES_MAX, checked};
 use crate::channels::{QUERY_HEADER, TOKEN_HEADER, VERSION_HEADER};
 use crate::work::Work;
 use crate::{Arc, Node};
 
 /// The call that brings a task, and stays open while the query runs.
 const COORDINATOR_CALL: &str = "/worker.WorkerService/CoordinatorChannel";
-
-/// A task's plan, most of which is the deleted rows of its tables.
-const TASK_BYTES_MAX: usize = 256 << 20;
-const CALL_FOR_ROWS_BYTES_MAX: usize = 1 << 20;
-/// Of one task: those of the largest `quire.target_partitions`, for each of 256 nodes.
-const PARTITIONS_MAX: u64 = 1 << 18;
-/// Before a message of gRPC: a flag and its length.
-const FRAME_HEAD_BYTES: usize = 5;
-
-/// The numbers in the library's call for a task's rows.
-#[derive(Clone, PartialEq, prost::Message)]
-struct CallForRows {
-    #[prost(uint64, tag = "2")]
-    partition_start: u64,
-    #[prost(uint64, tag = "3")]
-    partition_end: u64,
-    #[prost(message, optional, tag = "7")]
-    broadcast: Option<Broadcast>,
-    #[prost(message, optional, tag = "8")]
-    shuffle: Option<Shuffle>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Broadcast {
-    #[prost(uint64, tag = "1")]
-    partitions: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Shuffle {
-    #[prost(message, optional, tag = "1")]
-    partitioning: Option<Partitioning>,
-}
-
-/// The library allocates by these numbers before it checks them.
-async fn checked_call_for_rows(request: Request<Body>) -> Result<Request<Body>, Status> {
-    let malformed = || Status::invalid_argument("a malformed call for rows");
-    let (head, body) = request.into_parts();
-    let bytes = Limited::new(body, CALL_FOR_ROWS_BYTES_MAX).collect().await.map_err(|_| malformed())?.to_bytes();
-    let call = bytes.get(FRAME_HEAD_BYTES..).and_then(|message| CallForRows::decode(message).ok()).ok_or_else(malformed)?;
-    let shuffled = match call.shuffle.map(|shuffle| shuffle.partitioning.and_then(|partitioning| partitioning.partition_method)) {
-        None => 1,
-        Some(Some(PartitionMethod::Hash(hash))) => hash.partition_count,
-        Some(_) => 0,
-    };
-    let counts = [call.partition_end, shuffled, call.broadcast.map_or(1, |broadcast| broadcast.partitions)];
-    let is_one_message = bytes[1..FRAME_HEAD_BYTES] == ((bytes.len() - FRAME_HEAD_BYTES) as u32).to_be_bytes();
-    if !is_one_message || call.partition_start >= call.partition_end || !counts.iter().all(|count| (1..=PARTITIONS_MAX).contains(count)) {
-        return Err(malformed());
-    }
-    Ok(Request::from_parts(head, Body::new(Full::new(bytes))))
-}
 
 /// The service.
 #[derive(Clone)]
@@ -117,11 +63,11 @@ impl TaskPort {
 /// The library answers on the threads that work. Its answer fails, and never just ends, once the query is over or the node stops.
 async fn answer(work: Arc<Work>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let lease = (request.uri().path() == COORDINATOR_CALL).then(|| work.lease(true));
-    let request = match if lease.is_some() { Ok(request) } else { checked_call_for_rows(request).await } {
+    let request = match checked(request, lease.is_some()).await {
         Ok(request) => request,
         Err(status) => return Ok(status.into_http()),
     };
-    let server = work.worker.clone().into_worker_server().max_decoding_message_size(TASK_BYTES_MAX);
+    let server = work.worker.clone().into_worker_server().max_decoding_message_size(MESSAGE_BYTES_MAX);
     let response = work.cancel.within(|| threads::apart("task", server.oneshot(request))).await?;
     let (over, stopped) = (work.over.clone(), work.node.stopped.clone());
     let mut ended = Box::pin(async move {

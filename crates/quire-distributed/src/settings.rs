@@ -8,6 +8,11 @@ use quire_functions::values::Style;
 use quire_optimizer::OptimizerOptions;
 use serde::{Deserialize, Serialize};
 
+use crate::calls::PARTITIONS_MAX;
+
+/// The largest `quire.batch_rows`.
+const BATCH_ROWS_MAX: usize = 8192;
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Settings {
     time_zone: Option<String>,
@@ -38,6 +43,9 @@ impl Settings {
         let settings = serde_json::from_slice(header.map_or(&[][..], HeaderValue::as_bytes));
         let Settings { time_zone, style, began, batch_rows, partitions, rules_off } =
             settings.map_err(|error| internal_datafusion_err!("a task's settings are malformed: {error}"))?;
+        if batch_rows > BATCH_ROWS_MAX || !(1..=PARTITIONS_MAX).contains(&partitions) {
+            return Err(internal_datafusion_err!("a task's settings are out of range"));
+        }
         let (moments, mut rules) = (Moments::default(), OptimizerOptions::default());
         began.into_iter().for_each(|began| moments.begin_transaction(began));
         rules_off.iter().try_for_each(|rule| ExtensionOptions::set(&mut rules, rule, "false"))?;

@@ -34,6 +34,8 @@ pub(crate) struct Work {
     /// For operators that compute; `over` is for those that wait.
     pub(crate) cancel: Cancel,
     pub(crate) over: Shutdown,
+    /// See [`Query::coalesced`](crate::coordinator::Query::coalesced); known only to the coordinator.
+    pub(crate) coalesced: Vec<usize>,
     leases: AtomicUsize,
 }
 
@@ -56,13 +58,14 @@ pub(crate) fn library_config() -> DistributedConfig {
 
 impl Work {
     /// `session` is the context of a query that this node coordinates.
-    pub(crate) fn new(node: &Arc<Node>, session: Option<Arc<TaskContext>>) -> Arc<Work> {
+    pub(crate) fn new(node: &Arc<Node>, session: Option<Arc<TaskContext>>, coalesced: Vec<usize>) -> Arc<Work> {
         let runtime = session.as_ref().map_or_else(|| node.runtime.clone(), |session| session.runtime_env());
         Arc::new_cyclic(|work| Work {
             node: node.clone(),
             worker: Worker::from_session_builder(Sessions { node: node.clone(), work: work.clone(), session }).with_runtime_env(runtime),
             cancel: Cancel::new(),
             over: Shutdown::new(),
+            coalesced,
             leases: AtomicUsize::new(0),
         })
     }
@@ -71,7 +74,7 @@ impl Work {
     pub(crate) fn of_query(node: &Arc<Node>, query: u128) -> Arc<Work> {
         let mut works = node.works.lock();
         works.get(&query).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let work = Work::new(node, None);
+            let work = Work::new(node, None, vec![]);
             works.retain(|_, work| work.strong_count() > 0);
             works.insert(query, Arc::downgrade(&work));
             work

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::execution::SessionStateBuilder;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
@@ -23,7 +22,7 @@ use crate::planner::per_row_subqueries::{self, reads_catalog};
 use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
-use crate::planner::task_host::rules_around_cut;
+use crate::planner::task_host::Cutting;
 use crate::transaction::state::Transaction;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -132,10 +131,9 @@ async fn cut(
     team: Vec<Peer>,
     rows_min: u64,
 ) -> Result<Cut> {
-    let state = context.state();
-    let (rules, _) = rules_around_cut(state.physical_optimizers());
-    let mut state = SessionStateBuilder::new_from_existing(state).with_physical_optimizer_rules(rules).build();
+    let mut state = context.state();
     let options = state.config_mut().options_mut();
+    options.extensions.insert(Cutting::default());
     // A plan in one partition has no place to be cut at.
     options.execution.target_partitions = options.execution.target_partitions.max(2);
     options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;

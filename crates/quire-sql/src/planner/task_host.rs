@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use arrow::datatypes::Schema;
-use datafusion::common::{DataFusionError, Result, internal_datafusion_err};
-use datafusion::config::ConfigOptions;
+use datafusion::common::{DataFusionError, Result, extensions_options, internal_datafusion_err};
+use datafusion::config::{ConfigExtension, ConfigOptions};
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use quire_client::StorageClient;
@@ -27,11 +28,40 @@ type Filter = Arc<dyn PhysicalExpr>;
 /// This rule may add sorts and exchanges, and a task no longer knows what its inputs are like. So it runs before a plan is cut.
 const CHECK: &str = "SanityCheckPlan";
 
-/// The physical rules that run before a plan is cut into stages, and those that run on each task.
-pub(super) fn rules_around_cut(all: &[PhysicalRule]) -> (Vec<PhysicalRule>, Vec<PhysicalRule>) {
-    let (before, of_run) = rules_of_run(all);
-    let (check, after): (Vec<_>, Vec<_>) = of_run.iter().cloned().partition(|rule| rule.name() == CHECK);
-    ([before, &check].concat(), after)
+extensions_options! {
+    /// Whether a plan is going to be cut into stages.
+    pub(super) struct Cutting {
+        /// It is.
+        pub(super) follows: bool, default = true
+    }
+}
+
+impl ConfigExtension for Cutting {
+    const PREFIX: &'static str = "quire_cut";
+}
+
+/// The rules, of which those that run on each task pass over a plan that is going to be cut.
+pub(crate) fn around_cut(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
+    let (before, of_run) = rules_of_run(&rules);
+    let of_run = of_run.iter().map(|rule| if rule.name() == CHECK { rule.clone() } else { Arc::new(AfterCut(rule.clone())) });
+    before.iter().cloned().chain(of_run).collect()
+}
+
+#[derive(Debug)]
+struct AfterCut(PhysicalRule);
+
+impl PhysicalOptimizerRule for AfterCut {
+    fn optimize(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+        if options.extensions.get::<Cutting>().is_some_and(|cutting| cutting.follows) { Ok(plan) } else { self.0.optimize(plan, options) }
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
 }
 
 pub(crate) struct TaskHost {
@@ -46,7 +76,8 @@ impl TaskHost {
     pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
         let mut config = template.config().clone();
         count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());
-        TaskHost { source, client, config, rules: rules_around_cut(template.physical_optimizers()).1 }
+        let rules = rules_of_run(template.physical_optimizers()).1.iter().filter(|rule| rule.name() != CHECK).cloned().collect();
+        TaskHost { source, client, config, rules }
     }
 }
 

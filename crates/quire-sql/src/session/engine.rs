@@ -41,7 +41,7 @@ use crate::planner::engine::Engine;
 use crate::planner::pg_operators::PgOperators;
 use crate::planner::plan_cache::Plans;
 use crate::planner::query_run::Applicant;
-use crate::planner::task_host::TaskHost;
+use crate::planner::task_host::{TaskHost, around_cut};
 use crate::session::connection::Session;
 use crate::session::memory_pool::Budget;
 use crate::table::document_parts::DocumentParts;
@@ -321,7 +321,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     rules.push(Arc::new(JoinKeys));
     rules.push(Arc::new(quire_optimizer::Recursion(quire_functions::functions::equal_by)));
     rules.push(Arc::new(Attend));
-    physical_until_cancelled(rules)
+    physical_until_cancelled(around_cut(rules))
 }
 
 /// The state that sessions are cloned from, and the system schemas they share.

@@ -18,6 +18,9 @@ use crate::table::page_reader::PageColumns;
 
 type Filter = Arc<dyn PhysicalExpr>;
 
+/// No setting allows more rows in a batch, or more partitions.
+const SIZE_MAX: usize = 8192;
+
 /// A share on its way to its node.
 #[derive(Serialize, Deserialize)]
 struct Encoded {
@@ -86,6 +89,9 @@ impl ScanExec {
         let encoded: Encoded = rmp_serde::from_slice(bytes).map_err(|error| internal_datafusion_err!("a malformed scan: {error}"))?;
         let ScanShare { table, lsn, segments, row_groups, deleted } =
             ScanShare::decode(&encoded.rows).map_err(|error| internal_datafusion_err!("{error}"))?;
+        if !(1..=SIZE_MAX).contains(&encoded.batch_rows) || !(1..=SIZE_MAX).contains(&encoded.partitions) {
+            return Err(internal_datafusion_err!("a scan has too many rows in a batch, or too many partitions"));
+        }
         let name = || table.name.clone();
         let segments = threads::wait(client.segments(table.id, &segments, lsn));
         let segments = segments.map_err(|error| external(ScanError::Manifest { table: name(), reason: error.to_string() }))?;

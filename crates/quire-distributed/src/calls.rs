@@ -1,0 +1,112 @@
+//! Checks of the library's calls before the library sees them. It allocates by their numbers, and would run any plan, also one that reads
+//! or writes this node's files.
+
+use datafusion_proto::protobuf::partitioning::PartitionMethod;
+use datafusion_proto::protobuf::physical_plan_node::PhysicalPlanType;
+use datafusion_proto::protobuf::{Partitioning, PhysicalPlanNode};
+use futures::{StreamExt, stream};
+use http::Request;
+use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
+use prost::Message;
+use prost::bytes::{Bytes, BytesMut};
+use tonic::Status;
+use tonic::body::Body;
+
+/// A task's plan, most of which is the deleted rows of its tables.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
+/// The largest `quire.target_partitions`, and the most nodes of a query.
+pub(crate) const PARTITIONS_MAX: usize = 1024;
+pub(crate) const NODES_MAX: usize = 256;
+/// Before a message of gRPC: a flag and its length.
+const HEAD_BYTES: usize = 5;
+
+/// The parts of the library's messages that are checked.
+#[derive(Clone, PartialEq, Message)]
+struct FromCoordinator {
+    #[prost(message, optional, tag = "1")]
+    task: Option<Task>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Task {
+    #[prost(uint64, tag = "2")]
+    tasks: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    plan: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    feeds: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct CallForRows {
+    #[prost(uint64, tag = "2")]
+    partition_start: u64,
+    #[prost(uint64, tag = "3")]
+    partition_end: u64,
+    #[prost(message, optional, tag = "7")]
+    broadcast: Option<Broadcast>,
+    #[prost(message, optional, tag = "8")]
+    shuffle: Option<Shuffle>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Broadcast {
+    #[prost(uint64, tag = "1")]
+    partitions: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Shuffle {
+    #[prost(bytes = "bytes", tag = "1")]
+    partitioning: Bytes,
+}
+
+/// The same request, if its first message is a task that [our codec](crate::codec) decodes, or a call for rows within the limits.
+pub(crate) async fn checked(request: Request<Body>, brings_task: bool) -> Result<Request<Body>, Status> {
+    let malformed = || Status::invalid_argument("a malformed call of a task");
+    let (head, mut body) = request.into_parts();
+    let mut read = BytesMut::new();
+    let end = loop {
+        let length = read.get(1..HEAD_BYTES).and_then(|length| length.try_into().ok()).map(|length| u32::from_be_bytes(length) as usize);
+        match length {
+            Some(length) if length > MESSAGE_BYTES_MAX => return Err(malformed()),
+            Some(length) if read.len() >= HEAD_BYTES + length => break HEAD_BYTES + length,
+            _ => read.extend_from_slice(body.frame().await.ok_or_else(malformed)??.data_ref().ok_or_else(malformed)?),
+        }
+    };
+    let read = read.freeze();
+    let message = read.slice(HEAD_BYTES..end);
+    (if brings_task { check_task(message) } else { check_call_for_rows(message) }).ok_or_else(malformed)?;
+    let first = BodyStream::new(Full::new(read)).map(|frame| frame.map_err(|never| match never {}));
+    // The library reads a call for rows to its end.
+    let rest = stream::iter(brings_task.then_some(body)).flat_map(BodyStream::new);
+    Ok(Request::from_parts(head, Body::new(StreamBody::new(first.chain(rest)))))
+}
+
+fn check_task(message: Bytes) -> Option<()> {
+    let task = FromCoordinator::decode(message).ok()?.task?;
+    let PhysicalPlanType::Extension(plan) = PhysicalPlanNode::decode(task.plan).ok()?.physical_plan_type? else { return None };
+    (plan.inputs.is_empty() && task.feeds.is_empty() && (1..=NODES_MAX as u64).contains(&task.tasks)).then_some(())
+}
+
+fn check_call_for_rows(message: Bytes) -> Option<()> {
+    let call = CallForRows::decode(message).ok()?;
+    let shuffled = match call.shuffle {
+        Some(shuffle) => hash_partitions(&Partitioning::decode(shuffle.partitioning).ok()?)?,
+        None => 1,
+    };
+    let counts = [call.partition_end, shuffled, call.broadcast.map_or(1, |broadcast| broadcast.partitions)];
+    (call.partition_start < call.partition_end && counts.into_iter().all(is_partition_count)).then_some(())
+}
+
+fn hash_partitions(partitioning: &Partitioning) -> Option<u64> {
+    match &partitioning.partition_method {
+        Some(PartitionMethod::Hash(hash)) => Some(hash.partition_count),
+        _ => None,
+    }
+}
+
+/// Whether an operator of a task may have so many partitions.
+pub(crate) fn is_partition_count(count: u64) -> bool {
+    (1..=(PARTITIONS_MAX * NODES_MAX) as u64).contains(&count)
+}
