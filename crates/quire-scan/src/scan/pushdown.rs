@@ -39,6 +39,8 @@ pub(super) struct Pushed {
     is_given_up: AtomicBool,
     /// The row groups that have been decided on; `None` if pages are read, or once the answer is taken.
     answers: Mutex<HashMap<(SegmentId, usize), Option<Answer>>>,
+    /// The late columns of row groups. They are decided once: this scan's own request is no second use of their pages.
+    late: Mutex<HashMap<(SegmentId, usize), Vec<usize>>>,
 }
 
 impl Pushed {
@@ -54,7 +56,7 @@ impl Pushed {
         let are_all = conditions.len() == required.count() && conditions.iter().all(|condition| is_stored(condition.column));
         let top = spec.top.filter(|top| are_all && is_stored(top.column) && is_selectable(spec.schema.field(top.column).data_type()));
         let conditions = conditions.into_iter().filter(|condition| is_stored(condition.column)).collect();
-        Some(Pushed { conditions, top, is_given_up: AtomicBool::new(false), answers: Mutex::default() })
+        Some(Pushed { conditions, top, is_given_up: AtomicBool::new(false), answers: Mutex::default(), late: Mutex::default() })
     }
 }
 
@@ -84,10 +86,9 @@ impl Scan {
 
     /// The columns that no predicate reads, and whose pages are not to be prefetched: few of their rows will be asked for.
     pub(super) fn late_columns(&self, segment: &SegmentMeta, row_group: usize) -> Vec<usize> {
-        match self.pushing().filter(|_| !self.filter_columns.is_empty()) {
-            Some(_) => self.columns_to_push(segment, row_group, &self.payload_columns),
-            None => vec![],
-        }
+        let Some(pushed) = self.pushing().filter(|_| !self.filter_columns.is_empty()) else { return vec![] };
+        let decide = || self.columns_to_push(segment, row_group, &self.payload_columns);
+        pushed.late.lock().entry((segment.id, row_group)).or_insert_with(decide).clone()
     }
 
     /// Whether storage filters the row group. The first call decides, and sends the request.

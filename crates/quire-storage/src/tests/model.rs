@@ -194,7 +194,7 @@ impl World {
         let (Some((first, _)), Some((last, _))) = (batches.first(), batches.last()) else { return };
         let (first, end) = (first.first, RowId(last.first.0 + last.rows));
         let ids = self.ids();
-        let rows::Encoded { segments, dropped } = rows::encode(&self.def(), &batches, &rows.deleted, Term(1), ids).unwrap();
+        let rows::Encoded { segments, dropped } = rows::encode(&self.def(), &batches, &rows.deleted, (Term(1), 1), ids).unwrap();
         let segments = self.put(segments);
         self.begun.push(LogEntry::Seal(Seal { table: T, version: 1, first, end, segments, dropped }));
     }
