@@ -406,8 +406,10 @@ fn protobuf_types_stop_in_client_and_in_the_edges_of_storage() -> Result<()> {
     for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
         let at_home =
             ["crates/quire-proto/", "crates/quire-client/", "crates/quire-storage/tests/"].iter().any(|home| path.starts_with(home));
+        // Plans travel between compute nodes in DataFusion's messages, which two files read and write.
+        let has_plans = ["calls.rs", "codec.rs"].iter().any(|file| path.strip_prefix("crates/quire-distributed/src/") == Some(file));
         if !at_home && !edges.iter().any(|edge| path.starts_with(edge)) {
-            let named = code(text).filter(|(_, line)| has_word(line, "quire_proto") || has_word(line, "prost"));
+            let named = code(text).filter(|(_, line)| has_word(line, "quire_proto") || has_word(line, "prost") && !has_plans);
             breaches.extend(named.map(|(number, _)| format!("{path}:{number}")));
         }
     }

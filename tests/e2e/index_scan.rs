@@ -9,6 +9,8 @@ use tokio_postgres::types::Type;
 
 /// Nothing here takes longer, unless it hangs.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Storage, which has no indexes, would filter the pages that are read for the first time.
+const READ_PAGES: &str = "SET quire.pushdown = off";
 
 async fn plan(client: &Client, sql: &str) -> Result<String> {
     Ok(lines(client, sql).await?.join("\n"))
@@ -59,6 +61,7 @@ async fn a_gin_index_finds_rows_by_what_they_hold() -> Result<()> {
 async fn an_index_finds_the_first_rows_in_its_order() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;
+    client.batch_execute(READ_PAGES).await?;
     client.batch_execute("CREATE TABLE scores (id int PRIMARY KEY, points int); CREATE INDEX by_points ON scores (points)").await?;
     for first in [0, 20000, 40000] {
         let fill = format!("INSERT INTO scores SELECT i, i * 7919 % 60000 FROM generate_series({first}, {first} + 19999) AS s(i)");
@@ -83,6 +86,7 @@ async fn explain_says_which_rows_an_index_found() -> Result<()> {
     let quire = Quire::dev().await?;
     let test = async {
         let client = quire.connect().await?;
+        client.batch_execute(READ_PAGES).await?;
         client
             .batch_execute(
                 "CREATE TABLE scattered (id int PRIMARY KEY, k int, other int);
