@@ -6,7 +6,7 @@ use datafusion_common::ScalarValue;
 use datafusion_expr_common::operator::Operator;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{BinaryExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, Literal};
-use quire_types::{CONDITION_VALUES_MAX, Condition, Datum, Test};
+use quire_types::{CONDITION_VALUES_MAX, Comparison, Condition, Datum, Test};
 
 use crate::Predicate;
 use crate::like::like_of;
@@ -28,12 +28,12 @@ pub(crate) fn condition_of(predicate: &Predicate) -> Option<Condition> {
 fn test_of(expr: &Expr) -> Option<(Test, Vec<&Expr>)> {
     let (tested, test, values) = if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         let test = match binary.op() {
-            Operator::Eq => Test::Equal,
-            Operator::NotEq => Test::NotEqual,
-            Operator::Lt => Test::Less,
-            Operator::LtEq => Test::LessOrEqual,
-            Operator::Gt => Test::Greater,
-            Operator::GtEq => Test::GreaterOrEqual,
+            Operator::Eq => Test::Compare(Comparison::Equal),
+            Operator::NotEq => Test::Compare(Comparison::NotEqual),
+            Operator::Lt => Test::Compare(Comparison::Less),
+            Operator::LtEq => Test::Compare(Comparison::LessOrEqual),
+            Operator::Gt => Test::Compare(Comparison::Greater),
+            Operator::GtEq => Test::Compare(Comparison::GreaterOrEqual),
             // The planner writes a short IN so.
             Operator::Or => {
                 let ((test, one), (same, other)) = (test_of(binary.left())?, test_of(binary.right())?);
@@ -43,7 +43,7 @@ fn test_of(expr: &Expr) -> Option<(Test, Vec<&Expr>)> {
         };
         (binary.left(), test, vec![binary.right()])
     } else if let Some(list) = expr.downcast_ref::<InListExpr>().filter(|list| !list.negated()) {
-        (list.expr(), Test::Equal, list.list().iter().collect())
+        (list.expr(), Test::Compare(Comparison::Equal), list.list().iter().collect())
     } else if let Some(like) = like_of(expr).filter(|like| !like.case_insensitive()) {
         (like.expr(), if like.negated() { Test::NotLike } else { Test::Like }, vec![like.pattern()])
     } else if let Some(null) = expr.downcast_ref::<IsNullExpr>() {

@@ -7,7 +7,7 @@ use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::{cmp, comparison};
 use arrow::compute::{CastOptions, SortOptions, cast_with_options, is_not_null, is_null};
 use arrow::datatypes::DataType;
-use quire_types::{Condition, Datum, Selection, Test, TopRows};
+use quire_types::{Comparison, Condition, Datum, Selection, Test, TopRows};
 
 use crate::SegmentError;
 
@@ -45,12 +45,12 @@ fn satisfying(condition: &Condition, column: &ArrayRef) -> Result<BooleanBuffer,
     let compare = match condition.test {
         Test::Null => return Ok(is_null(column)?.into_parts().0),
         Test::NotNull => return Ok(is_not_null(column)?.into_parts().0),
-        Test::Equal => cmp::eq,
-        Test::NotEqual => cmp::neq,
-        Test::Less => cmp::lt,
-        Test::LessOrEqual => cmp::lt_eq,
-        Test::Greater => cmp::gt,
-        Test::GreaterOrEqual => cmp::gt_eq,
+        Test::Compare(Comparison::Equal) => cmp::eq,
+        Test::Compare(Comparison::NotEqual) => cmp::neq,
+        Test::Compare(Comparison::Less) => cmp::lt,
+        Test::Compare(Comparison::LessOrEqual) => cmp::lt_eq,
+        Test::Compare(Comparison::Greater) => cmp::gt,
+        Test::Compare(Comparison::GreaterOrEqual) => cmp::gt_eq,
         Test::Like => comparison::like,
         Test::NotLike => comparison::nlike,
     };
@@ -103,16 +103,16 @@ mod tests {
     fn conditions_leave_no_null_and_top_rows_keep_their_ties() -> Result<(), SegmentError> {
         let days = |test, values: &[i64]| Condition { column: 0, test, values: values.iter().map(|day| Datum::Int(*day)).collect() };
         let like = |test| Condition { column: 1, test, values: vec![Datum::Text("%b".into())] };
-        assert_eq!(left(vec![days(Test::Equal, &[1, 9])], None)?, [2, 4, 5]);
-        assert_eq!(left(vec![days(Test::NotEqual, &[9])], None)?, [0, 3, 5]);
+        assert_eq!(left(vec![days(Test::Compare(Comparison::Equal), &[1, 9])], None)?, [2, 4, 5]);
+        assert_eq!(left(vec![days(Test::Compare(Comparison::NotEqual), &[9])], None)?, [0, 3, 5]);
         assert_eq!(left(vec![days(Test::Null, &[])], None)?, [1]);
-        assert_eq!(left(vec![days(Test::LessOrEqual, &[7]), like(Test::Like)], None)?, [0, 3]);
+        assert_eq!(left(vec![days(Test::Compare(Comparison::LessOrEqual), &[7]), like(Test::Like)], None)?, [0, 3]);
         assert_eq!(left(vec![like(Test::NotLike)], None)?, [4, 5]);
         let top = |rows, nulls_first| Some(TopRows { column: 0, descending: true, nulls_first, rows });
         assert_eq!(left(vec![], top(1, false))?, [2, 4]);
         assert_eq!(left(vec![], top(1, true))?, [1]);
         assert_eq!(left(vec![like(Test::Like)], top(2, false))?, [0, 3]);
-        assert!(left(vec![days(Test::Equal, &[i64::MAX])], None).is_err());
+        assert!(left(vec![days(Test::Compare(Comparison::Equal), &[i64::MAX])], None).is_err());
         assert!(left(vec![Condition { column: 0, ..like(Test::Like) }], None).is_err());
         assert!(selected_rows(&Selection::At(vec![6]), 6, |_| unreachable!("no column is read")).is_err());
         Ok(())

@@ -1,6 +1,6 @@
 //! What a compute node asks storage for in place of pages: some rows of a row group.
 
-use crate::{ColumnId, Datum, SegmentId, SqlType, TableId};
+use crate::{ColumnId, Comparison, Datum, SegmentId, SqlType, TableId};
 
 /// Values in one condition: each costs a pass over the page.
 pub const CONDITION_VALUES_MAX: usize = 64;
@@ -48,12 +48,7 @@ pub struct Condition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Test {
-    Equal,
-    NotEqual,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
+    Compare(Comparison),
     Like,
     NotLike,
     Null,

@@ -10,12 +10,12 @@ use crate::v1::scan_condition::Test;
 const COLUMNS_MAX: usize = 4096;
 
 const TESTS: [(t::Test, Test); 10] = [
-    (t::Test::Equal, Test::Equal),
-    (t::Test::NotEqual, Test::NotEqual),
-    (t::Test::Less, Test::Less),
-    (t::Test::LessOrEqual, Test::LessOrEqual),
-    (t::Test::Greater, Test::Greater),
-    (t::Test::GreaterOrEqual, Test::GreaterOrEqual),
+    (t::Test::Compare(t::Comparison::Equal), Test::Equal),
+    (t::Test::Compare(t::Comparison::NotEqual), Test::NotEqual),
+    (t::Test::Compare(t::Comparison::Less), Test::Less),
+    (t::Test::Compare(t::Comparison::LessOrEqual), Test::LessOrEqual),
+    (t::Test::Compare(t::Comparison::Greater), Test::Greater),
+    (t::Test::Compare(t::Comparison::GreaterOrEqual), Test::GreaterOrEqual),
     (t::Test::Like, Test::Like),
     (t::Test::NotLike, Test::NotLike),
     (t::Test::Null, Test::Null),
