@@ -228,7 +228,7 @@ bench-documents: setup-tests release ## a filter and a sum over keys of ROWS=100
 bench-floors: setup release ## where the costliest queries of TPC-H (SCALE=1) spend their time, and their floor: bytes over memory's rate; URL= for a running server
 	@scripts/bench.sh $(BIN) floors
 
-bench-scaling: setup release ## TPC-H (SCALE=2) on 1, 2 and 4 compute nodes with equal shares of the processors, and what pushdown saves; ONLY='speed memory pushdown'; needs root
+bench-scaling: setup-tests release ## TPC-H (SCALE=2) on 1, 2 and 4 compute nodes with equal shares of the processors, and what pushdown saves; ONLY='speed memory pushdown pgbench'; needs root
 	@scripts/bench.sh $(BIN) scaling
 
 bench-tpch-tests: ## tests of the parts of these measurements, and of benches/layers.py, in two seconds

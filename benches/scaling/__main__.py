@@ -15,16 +15,17 @@ from dataclasses import asdict
 import harness
 import psycopg
 from machine import machine
+from pgbench import Failure
 from tpch.texts import NUMBERS
 
 from . import report
 from .bars import judged
 from .data import loaded
 from .measure import WARM_UPS_MIN
-from .parts import Results, memory, pushdown, speed
+from .parts import Results, memory, pgbench, pushdown, speed
 from .quota import Share, hierarchy
 
-PARTS = {part.__name__: part for part in (speed, memory, pushdown)}
+PARTS = {part.__name__: part for part in (speed, memory, pushdown, pgbench)}
 MODES = ("auto", "always", "off")
 # Of the processors, for the largest group. The rest is for storage and the client.
 COMPUTE_SHARE = 0.7
@@ -72,7 +73,7 @@ def write(args: argparse.Namespace, results: Results) -> None:
 def measured(args: argparse.Namespace) -> list[str]:
     """Returns the problems. The parts that have ended are reported, whatever becomes of a later one."""
     harness.bind(args.threads)
-    if set(args.only) != {"pushdown"}:
+    if set(args.only) & {"speed", "memory"}:
         # It says what is missing, and should before the load.
         hierarchy()
     results = Results()
@@ -89,5 +90,5 @@ def measured(args: argparse.Namespace) -> list[str]:
 
 if __name__ == "__main__":
     given = arguments()
-    if problems := harness.conduct("scaling", given, measured, psycopg.Error):
+    if problems := harness.conduct("scaling", given, measured, psycopg.Error, Failure):
         sys.exit("\n".join([*problems, f"logs: {given.logs}/*.log"]))

@@ -1,5 +1,6 @@
 """What the figures are held against. A bar whose queries or nodes have not run is left out."""
 
+import statistics
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -18,6 +19,8 @@ SLOWDOWN_MAX = 1.1
 MOVED_SHARE_MAX = 0.1
 # "No slower", with room for what two nodes differ by that do the same.
 WARM_SLOWDOWN_MAX = 1.03
+# "Unchanged", with room for what short runs of pgbench differ by.
+RATE_SHARE_MIN = 0.95
 
 
 @dataclass
@@ -52,4 +55,6 @@ def judged(results: Results) -> list[Bar]:
     bars += [at_most(f"cold, {one.name}: bytes over those of off", one.share, MOVED_SHARE_MAX) for one in results.cold if one.is_selective]
     if (warm := results.warm) and warm.queries:
         bars.append(at_most("warm, pushdown auto: time over that of off", 1 / warm.speed_up(warm.variants[1], warm.queries), WARM_SLOWDOWN_MAX))
+    for script, ratios in results.rates.items():
+        bars.append(at_least(f"pgbench, {script}: rate over that of off", statistics.median(ratios), RATE_SHARE_MIN))
     return bars

@@ -34,6 +34,8 @@ class Variant:
     nodes: int
     distribute: str
     pushdown: str
+    # 0 is a partition for each processor.
+    partitions: int = 0
     # The timed runs, by query.
     runs: dict[int, list[Run]] = field(default_factory=dict)
 
@@ -58,7 +60,7 @@ class Comparison:
 
 
 def run_once(team: Team, variant: Variant, sql: str, pause_seconds: float) -> tuple[Run, list[Row]]:
-    team.choose(variant.distribute, variant.pushdown)
+    team.choose(variant.distribute, variant.pushdown, variant.partitions)
     before = team.metrics()
     time.sleep(pause_seconds)
     processor_ms = team.processor_ms()

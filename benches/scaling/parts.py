@@ -7,8 +7,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cluster import GAUGE_SECONDS, Cluster, Unfit, since
+from pgbench import BARS as SCRIPTS
+from pgbench import System, programs
 from tpch.compare import Row, difference
 from tpch.texts import validation_text
+from versions import rate
 
 from .measure import Comparison, Rounds, Variant
 from .team import SCAN_BYTES, moved_bytes, team
@@ -20,6 +23,8 @@ CACHE_SHARE = 0.4
 
 # Pages that were asked for ahead may arrive after the answer, and count too.
 SETTLE_SECONDS = 0.2
+
+PGBENCH_SCALE, PGBENCH_CLIENTS, PGBENCH_SECONDS = 10, 8, 2
 
 TOP = "top 10 by price"
 PRICE_COLUMN = 5
@@ -67,6 +72,8 @@ class Results:
     cache_bytes: int = 0
     cold: list[Cold] = field(default_factory=list)
     warm: Comparison | None = None
+    # Of each script of pgbench, round by round: the rate with `auto` over the rate with `off`.
+    rates: dict[str, list[float]] = field(default_factory=dict)
 
     def problems(self) -> list[str]:
         compared = {"speed": self.speed, "memory": self.memory, "pushdown": self.warm}
@@ -82,6 +89,9 @@ def on_teams(
         sizes = sorted({1, *args.nodes})
         teams = {size: stack.enter_context(team(args, storage, f"{part}{size}", size, args.share, flags)) for size in sizes}
         variants = [Variant("1 node, off", 1, "off", "auto")]
+        # A distributed plan has at least two partitions, and some rules of the optimizer need two. That gain is not the nodes'.
+        if args.share.processors < 2:
+            variants.append(Variant("1 node, off, 2 partitions", 1, "off", "auto", partitions=2))
         for size in args.nodes:
             variants += [Variant(f"{size} node{'s' * (size > 1)}, {mode}", size, mode, "auto") for mode in args.modes]
         return Rounds(args, [(teams[variant.nodes], variant) for variant in variants], queries).measure()
@@ -111,6 +121,23 @@ def pushdown(args: argparse.Namespace, storage: Cluster, results: Results) -> No
     with team(args, storage, "warm-off", 1) as off, team(args, storage, "warm-auto", 1) as auto:
         entrants = [(off, Variant("pushdown off", 1, "off", "off")), (auto, Variant("pushdown auto", 1, "off", "auto"))]
         results.warm = Rounds(args, entrants, args.queries).measure()
+
+
+def pgbench(args: argparse.Namespace, storage: Cluster, results: Results) -> None:
+    with team(args, storage, "pgbench", max(args.nodes)) as group:
+        system = System("Quire", group.url, programs())
+        system.init(PGBENCH_SCALE)
+
+        def rate_with(mode: str, script: str) -> float:
+            system.url = f"{group.url}?options=-cquire.distribute%3D{mode}%20-cquire.pushdown%3D{mode}"
+            return rate(system, script, PGBENCH_CLIENTS, PGBENCH_SECONDS)
+
+        for script in SCRIPTS:
+            # It fills the caches.
+            rate_with("auto", script)
+            for number in range(args.repeats):
+                rates = {mode: rate_with(mode, script) for mode in (("off", "auto") if number % 2 else ("auto", "off"))}
+                results.rates.setdefault(script, []).append(rates["auto"] / rates["off"])
 
 
 def cold(args: argparse.Namespace, storage: Cluster, name: str, query: str | int) -> Cold:

@@ -78,9 +78,10 @@ class Team:
         listed = self.connection.execute("SELECT name FROM quire_nodes").fetchall()
         return set(self.names[1:]) <= {name for (name,) in listed}
 
-    def choose(self, distribute: str, pushdown: str) -> None:
+    def choose(self, distribute: str, pushdown: str, partitions: int = 0) -> None:
         self.connection.execute(f"SET quire.distribute = '{distribute}'")
         self.connection.execute(f"SET quire.pushdown = '{pushdown}'")
+        self.connection.execute(f"SET quire.target_partitions = {partitions}")
 
     def run(self, sql: str) -> tuple[float, list[Row]]:
         """Milliseconds until libpq has all rows, and the rows."""
