@@ -4,8 +4,11 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use arrow::array::{RecordBatch, UInt32Array};
+use arrow::compute::take_record_batch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricValue, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -14,7 +17,7 @@ use datafusion_distributed::TaskMetrics;
 use futures::StreamExt;
 use quire_functions::SqlError;
 use quire_optimizer::aggregate_of;
-use quire_types::bytes_of_rows;
+use quire_types::{bytes_of_rows, compact};
 use serde::{Deserialize, Serialize};
 
 use crate::errors::Failure;
@@ -77,16 +80,33 @@ pub(crate) struct TaskExec {
     node: Arc<Node>,
     /// The rows that it has given, and their bytes.
     given: Arc<[AtomicU64; 2]>,
+    is_broadcast: bool,
 }
 
 impl TaskExec {
     pub(crate) fn over(plan: Plan, node: Arc<Node>) -> Plan {
-        Arc::new(TaskExec { plan, node, given: Arc::default() })
+        Arc::new(TaskExec { plan, node, given: Arc::default(), is_broadcast: false })
+    }
+
+    /// The top of a task whose rows go to every node.
+    pub(crate) fn of_broadcast(plan: Plan, node: Arc<Node>) -> Plan {
+        Arc::new(TaskExec { plan, node, given: Arc::default(), is_broadcast: true })
     }
 
     pub(crate) fn plan(&self) -> &Plan {
         &self.plan
     }
+}
+
+/// The library keeps a broadcast's batches until the query ends. It counts their whole buffers, and does not look at the memory limit.
+fn to_broadcast(mut batch: RecordBatch, room: &MemoryReservation) -> Result<RecordBatch> {
+    // A slice of a page, or of all groups of an aggregate.
+    if batch.get_array_memory_size() > 2 * bytes_of_rows(&batch) {
+        batch = compact(&take_record_batch(&batch, &UInt32Array::from_iter_values(0..batch.num_rows() as u32))?)?;
+    }
+    room.try_grow(batch.get_array_memory_size())?;
+    room.free();
+    Ok(batch)
 }
 
 fn failure(node: &Node, error: DataFusionError) -> DataFusionError {
@@ -128,7 +148,11 @@ impl ExecutionPlan for TaskExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (node, given) = (self.node.clone(), self.given.clone());
-        let rows = self.plan.execute(partition, context).map_err(|error| failure(&node, error))?;
+        let room = self.is_broadcast.then(|| MemoryConsumer::new("broadcast").register(context.memory_pool()));
+        let rows = self.plan.execute(partition, context).map_err(|error| failure(&node, error))?.map(move |next| match &room {
+            Some(room) => to_broadcast(next?, room),
+            None => next,
+        });
         // The library would take a panic for the end of the rows.
         let rows = AssertUnwindSafe(rows).catch_unwind().map(move |next| match next {
             Ok(Ok(batch)) => {

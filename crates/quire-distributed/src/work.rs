@@ -150,7 +150,8 @@ struct Finish(Arc<Node>);
 impl WorkerPlanRewriteHandler for Finish {
     fn rewrite_worker_plan(&self, event: WorkerPlanRewriteEvent<'_>) -> Result<WorkerPlanRewriteEventResponse> {
         let finished = self.0.host.finish(as_it_runs(without_head(&event.plan).clone())?, event.session_config.options())?;
-        Ok(WorkerPlanRewriteEventResponse::new(TaskExec::over(finished, self.0.clone())))
+        let top = if event.plan.is::<BroadcastExec>() { TaskExec::of_broadcast } else { TaskExec::over };
+        Ok(WorkerPlanRewriteEventResponse::new(top(finished, self.0.clone())))
     }
 }
 
