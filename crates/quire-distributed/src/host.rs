@@ -32,7 +32,7 @@ pub struct ScanRows {
 
 /// The SQL engine of a node.
 pub trait Host: Send + Sync + 'static {
-    /// `None` for a leaf that is no scan of a table.
+    /// `None` for a leaf that is no scan of a table, or that only this node can read.
     fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows>;
 
     /// The scan of some row groups. The coordinator's share also has the rows that are in no row group.

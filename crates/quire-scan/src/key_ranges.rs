@@ -7,12 +7,15 @@
 //!
 //! Other rows are strays: those of segments that were sealed since the last compaction, of the delta, and of the transaction itself. Each
 //! range has its share of them, found by binary search too, which the scan merges with the others ([`crate::scan`]).
+//!
+//! Several compute nodes share out whole ranges, too. The segments alone decide where a range begins, so all nodes find the same ranges.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
 use arrow::array::{Array, UInt32Array};
 use arrow::record_batch::RecordBatch;
-use quire_types::{ColumnId, Datum, PageMeta, RowId, TableDef};
+use quire_types::{ColumnId, Datum, PageMeta, RowId, SegmentId, TableDef};
 
 use crate::morsel::{Keys, Morsel, Part};
 use crate::{ColumnSource, ScanError, ScanSpec};
@@ -125,6 +128,35 @@ impl KeyRanges {
     /// Whether streams can share the ranges out about as evenly as row groups. They cannot when few keys have many rows each.
     pub fn are_many(&self) -> bool {
         self.begins.len() * 2 >= self.row_groups
+    }
+
+    /// The first row groups of those ranges that any node can read, because all their rows are in segments.
+    pub fn portable(&self) -> HashSet<(SegmentId, usize)> {
+        (0..self.begins.len()).filter_map(|number| self.portable_as(&self.range(number))).collect()
+    }
+
+    /// The ranges that begin with one of the row groups, and the ranges that no other node can read.
+    pub fn share(&self, row_groups: &HashSet<(SegmentId, usize)>) -> KeyRanges {
+        let (mut morsels, mut begins) = (vec![], vec![]);
+        for range in (0..self.begins.len()).map(|number| self.range(number)) {
+            if self.portable_as(&range).is_none_or(|first| row_groups.contains(&first)) {
+                begins.push(Begin { strays: morsels.len(), in_order: morsels.len() + range.strays.len() });
+                morsels.extend(range.map(|at| self.morsels[at].clone()));
+            }
+        }
+        let row_groups = morsels.iter().filter(|morsel| morsel.begins_row_group()).count().max(1);
+        KeyRanges { column: self.column, row_groups, morsels, begins }
+    }
+
+    /// The row group that begins a range; `None` if the range has rows that are in no segment.
+    fn portable_as(&self, range: &Taken) -> Option<(SegmentId, usize)> {
+        if self.morsels[range.strays.clone()].iter().any(|stray| matches!(stray, Morsel::Rows { .. })) {
+            return None;
+        }
+        self.morsels[range.in_order.clone()].iter().find_map(|morsel| match morsel {
+            Morsel::RowGroup { segment, row_group, part, .. } if part.is_first() => Some((segment.id, *row_group)),
+            _ => None,
+        })
     }
 
     pub(crate) fn morsels(&self) -> &[Morsel] {

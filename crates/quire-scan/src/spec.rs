@@ -80,7 +80,8 @@ pub struct ScanSpec {
     pub top: Option<TopRows>,
     /// Whether storage filters row groups.
     pub pushdown: Pushdown,
-    /// The row groups of `view` that this node reads, by their segments and ordinals, when other nodes read the rest. Never with `ordered`.
+    /// The row groups of `view` that this node reads, by their segments and ordinals, when other nodes read the rest. With `ordered`, they
+    /// stand for the ranges that they begin: see [`KeyRanges::share`].
     pub share: Option<Arc<HashSet<(SegmentId, usize)>>>,
 }
 

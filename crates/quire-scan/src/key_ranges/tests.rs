@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 //! Streams in the order of the key give the rows that streams in no order give, strays among them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, Int32Array, Int64Array};
@@ -410,6 +410,28 @@ fn in_order() -> impl Strategy<Value = Segments> {
 }
 
 proptest! {
+    #[test]
+    fn nodes_read_each_row_once_and_share_no_key(segments in segments(), nodes in 1..5usize) {
+        let of_worker = Segments { delta: vec![], own: vec![], ..segments.clone() };
+        let portable = segments.ranges(&segments.spec(&[])).unwrap().portable();
+        let (mut given, mut node_of) = (vec![], HashMap::new());
+        for node in 0..nodes {
+            let known = if node == 0 { &segments } else { &of_worker };
+            let share: HashSet<_> = portable.iter().copied().filter(|(segment, group)| (segment.0 as usize + group) % nodes == node).collect();
+            let mut spec = known.spec(&[]);
+            spec.ordered = Some(Arc::new(known.ranges(&spec).unwrap().share(&share)));
+            let scan = Scan::new(spec, vec![], Arc::new(known.clone()), Arc::default()).unwrap();
+            let rows: Vec<Given> = block_on(scan.partition().map(|batch| rows_of(&batch.unwrap())).concat());
+            prop_assert!(rows.is_sorted_by_key(|row| row.0), "{rows:?}");
+            prop_assert!(rows.iter().all(|row| *node_of.entry(row.0).or_insert(node) == node), "{rows:?}");
+            given.extend(rows);
+        }
+        let mut expected = segments.read(&[], false, 1, &[]).0.concat();
+        expected.sort_unstable();
+        given.sort_unstable();
+        prop_assert_eq!(given, expected);
+    }
+
     #[test]
     fn streams_ascend_and_share_no_key(
         segments in segments(),

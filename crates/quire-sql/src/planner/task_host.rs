@@ -25,8 +25,10 @@ use crate::table::scan_exec::{ScanExec, begin_scans};
 type Plan = Arc<dyn ExecutionPlan>;
 type Filter = Arc<dyn PhysicalExpr>;
 
-/// This rule may add sorts and exchanges, and a task no longer knows what its inputs are like. So it runs before a plan is cut.
-const CHECK: &str = "SanityCheckPlan";
+/// These rules add and remove exchanges, and a task no longer knows what its inputs are like. So they run before a plan is cut.
+fn runs_before_cut(rule: &PhysicalRule) -> bool {
+    matches!(rule.name(), "SanityCheckPlan" | "OrderedGrouping")
+}
 
 extensions_options! {
     /// Whether a plan is going to be cut into stages.
@@ -43,7 +45,7 @@ impl ConfigExtension for Cutting {
 /// The rules, of which those that run on each task pass over a plan that is going to be cut.
 pub(crate) fn around_cut(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
     let (before, of_run) = rules_of_run(&rules);
-    let of_run = of_run.iter().map(|rule| if rule.name() == CHECK { rule.clone() } else { Arc::new(AfterCut(rule.clone())) });
+    let of_run = of_run.iter().map(|rule| if runs_before_cut(rule) { rule.clone() } else { Arc::new(AfterCut(rule.clone())) });
     before.iter().cloned().chain(of_run).collect()
 }
 
@@ -76,7 +78,7 @@ impl TaskHost {
     pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
         let mut config = template.config().clone();
         count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());
-        let rules = rules_of_run(template.physical_optimizers()).1.iter().filter(|rule| rule.name() != CHECK).cloned().collect();
+        let rules = rules_of_run(template.physical_optimizers()).1.iter().filter(|rule| !runs_before_cut(rule)).cloned().collect();
         TaskHost { source, client, config, rules }
     }
 }
@@ -93,7 +95,7 @@ fn copied(plan: &Plan) -> Result<Plan> {
 
 impl Host for TaskHost {
     fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows> {
-        leaf.downcast_ref().map(ScanExec::shared_rows)
+        leaf.downcast_ref().and_then(ScanExec::shared_rows)
     }
 
     fn share(&self, whole: &dyn ExecutionPlan, row_groups: &[RowGroup], is_coordinators: bool) -> Result<Plan> {

@@ -1,15 +1,18 @@
 //! A scan that several compute nodes share: each reads some row groups.
 
+use std::collections::HashSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use arrow::datatypes::Schema;
 use bytes::Bytes;
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::physical_expr::PhysicalExpr;
+use futures::FutureExt;
 use quire_client::{ScanShare, StorageClient};
 use quire_distributed::{RowGroup, ScanRows};
 use quire_kit::threads;
-use quire_scan::{OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
+use quire_scan::{KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
 use quire_types::{Lsn, TableView};
 use serde::{Deserialize, Serialize};
 
@@ -35,23 +38,32 @@ struct Encoded {
     partitions: usize,
     batch_rows: usize,
     tabulated: bool,
+    is_ordered: bool,
     /// Whether there is pushdown, and whether always.
     pushdown: Option<bool>,
 }
 
 impl ScanExec {
-    pub(crate) fn shared_rows(&self) -> ScanRows {
+    /// `None` if the scan cannot be shared: the transaction's own segments would give this node other ranges of the key than the others.
+    pub(crate) fn shared_rows(&self) -> Option<ScanRows> {
         let segments = self.spec.view.segments.iter().filter(|_| !self.spec.own.truncated);
         let row_groups = segments.flat_map(|segment| {
             segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
         });
-        ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() }
+        let is_shared = self.spec.ordered.is_none() || self.spec.own.segments.is_empty();
+        is_shared.then(|| ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() })
     }
 
-    /// The coordinator also reads the delta and the transaction's own rows.
+    /// The coordinator also reads the delta and the transaction's own rows. Of a scan in order, it reads the whole ranges that have such rows.
     pub(crate) fn share(&self, row_groups: &[RowGroup], is_coordinators: bool) -> ScanExec {
+        let mut row_groups: HashSet<_> = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
         let mut share = self.anew();
-        share.spec.share = Some(Arc::new(row_groups.iter().map(|group| (group.segment, group.ordinal)).collect()));
+        match &self.spec.ordered {
+            Some(ranges) if is_coordinators => share.spec.ordered = Some(Arc::new(ranges.share(&row_groups))),
+            Some(ranges) => row_groups = &row_groups & &ranges.portable(),
+            None => {}
+        }
+        share.spec.share = Some(Arc::new(row_groups));
         if !is_coordinators {
             (share.spec.delta, share.spec.own.batches, share.spec.own.segments) = (vec![], vec![], vec![]);
         }
@@ -75,6 +87,7 @@ impl ScanExec {
             partitions: self.properties.partitioning.partition_count(),
             batch_rows: spec.batch_rows,
             tabulated: spec.tabulated,
+            is_ordered: spec.ordered.is_some(),
             pushdown: (spec.pushdown != Pushdown::Off).then_some(spec.pushdown == Pushdown::Always),
         };
         Ok(rmp_serde::to_vec(&encoded).expect("a share is plain data"))
@@ -93,7 +106,9 @@ impl ScanExec {
             return Err(internal_datafusion_err!("a scan has too many rows in a batch, or too many partitions"));
         }
         let name = || table.name.clone();
-        let segments = threads::wait(client.segments(table.id, &segments, lsn));
+        // Mostly they are known, and waiting would hand this thread's tasks to another thread.
+        let mut described = pin!(client.segments(table.id, &segments, lsn));
+        let segments = described.as_mut().now_or_never().unwrap_or_else(|| threads::wait(described));
         let segments = segments.map_err(|error| external(ScanError::Manifest { table: name(), reason: error.to_string() }))?;
         let segments = segments.ok_or_else(|| external(ScanError::SnapshotTooOld { table: name() }))?;
         let view = Arc::new(TableView { segments, deleted, ..TableView::default() });
@@ -102,7 +117,7 @@ impl ScanExec {
         let filters = encoded.filters.iter().map(|bytes| filter(bytes, &schema)).collect::<Result<_>>()?;
         let statistics = source.statistics.of(&table, &schema, &view, &OwnRows::default(), || None);
         let expected = Expected { table: Arc::new(statistics.to_inexact()), selectivity: encoded.selectivity };
-        let spec = ScanSpec {
+        let mut spec = ScanSpec {
             table,
             schema,
             view,
@@ -118,8 +133,14 @@ impl ScanExec {
             first: None,
             top: None,
             pushdown: encoded.pushdown.map_or(Pushdown::Off, |always| if always { Pushdown::Always } else { Pushdown::Auto }),
-            share: Some(row_groups),
+            share: None,
         };
+        if encoded.is_ordered {
+            let ranges = KeyRanges::of(&spec, source.as_ref()).map_err(external)?;
+            let ranges = ranges.ok_or_else(|| internal_datafusion_err!("a scan in order has no ranges of its key"))?;
+            spec.ordered = Some(Arc::new(ranges.share(&row_groups)));
+        }
+        spec.share = Some(row_groups);
         ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)
     }
 }
