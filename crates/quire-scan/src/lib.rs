@@ -33,7 +33,7 @@ mod build_keys;
 pub use build_keys::BuildKeys;
 
 mod prune;
-pub use prune::datum_scalar;
+pub use prune::{datum_scalar, unpruned_share};
 
 mod seek;
 pub use seek::indexes_for;

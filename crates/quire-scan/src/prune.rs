@@ -10,11 +10,12 @@ use datafusion_common::pruning::PruningStatistics;
 use datafusion_common::{Column, Result, ScalarValue};
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{self, InListExpr};
-use datafusion_physical_expr::utils::{conjunction, split_conjunction};
+use datafusion_physical_expr::utils::{conjunction, conjunction_opt, split_conjunction};
 use datafusion_physical_expr_common::physical_expr::snapshot_physical_expr;
 use datafusion_pruning::{PruningPredicate, PruningPredicateBuilder};
-use quire_types::{Datum, ROW_ID_COLUMN, RowIds, SegmentMeta, TableDef};
+use quire_types::{Datum, PageMeta, ROW_ID_COLUMN, RowIds, SegmentMeta, TableDef};
 
+use crate::ScanSpec;
 use crate::branches::any_branch;
 use crate::order::{ASCENDING, Order};
 use crate::seek::constant;
@@ -22,6 +23,20 @@ use crate::spec::is_dynamic;
 
 /// DataFusion's pruning says nothing of a longer list.
 const LISTED_MAX: usize = 20;
+
+/// Segments whose bounds an estimate looks at, evenly spread over the table.
+const SAMPLED_SEGMENTS_MAX: usize = 256;
+
+/// An estimate of the share of a scan's rows, 0 to 1, in row groups that the filters do not exclude by their bounds.
+pub fn unpruned_share(spec: &ScanSpec, filters: &[Arc<dyn PhysicalExpr>]) -> Result<f64> {
+    let fixed = conjunction_opt(filters.iter().filter(|filter| !is_dynamic(filter)).cloned());
+    let Some(pruning) = fixed.map(|fixed| Pruning::of(&fixed, &spec.schema)).transpose()?.flatten() else { return Ok(1.0) };
+    let step = spec.segments().count().div_ceil(SAMPLED_SEGMENTS_MAX).max(1);
+    let sample: Vec<&SegmentMeta> = spec.segments().step_by(step).map(Arc::as_ref).collect();
+    let rows = sample.iter().flat_map(|segment| &segment.row_groups).map(|group| f64::from(group.rows));
+    let verdicts = rows.clone().zip(pruning.surviving_row_groups(&spec.table, &spec.schema, &sample));
+    Ok(verdicts.filter_map(|(rows, survives)| survives.then_some(rows)).sum::<f64>() / rows.sum::<f64>().max(1.0))
+}
 
 /// What a predicate says of bounds.
 pub(crate) struct Pruning {
@@ -44,11 +59,11 @@ impl Pruning {
         Ok((predicate.is_some() || !lists.is_empty()).then_some(Pruning { predicate, lists }))
     }
 
-    /// For each row group of the segment: false when no row of it can satisfy the predicate.
-    pub(crate) fn surviving_row_groups(&self, table: &TableDef, schema: &SchemaRef, segment: &SegmentMeta) -> Vec<bool> {
-        let statistics = SegmentStatistics { table, schema, segment };
+    /// For each row group of the segments: false when no row of it can satisfy the predicate.
+    pub(crate) fn surviving_row_groups(&self, table: &TableDef, schema: &SchemaRef, segments: &[&SegmentMeta]) -> Vec<bool> {
+        let statistics = SegmentStatistics { table, schema, segments };
         let of_predicate = self.predicate.iter().map(|predicate| predicate.prune(&statistics));
-        let mut surviving = vec![true; segment.row_groups.len()];
+        let mut surviving = vec![true; statistics.num_containers()];
         for verdict in of_predicate.chain(self.lists.iter().map(|listed| listed.prune(&statistics))) {
             match verdict {
                 Ok(verdict) => surviving.iter_mut().zip(verdict).for_each(|(survives, admitted)| *survives &= admitted),
@@ -92,26 +107,30 @@ impl Listed {
 struct SegmentStatistics<'a> {
     table: &'a TableDef,
     schema: &'a SchemaRef,
-    segment: &'a SegmentMeta,
+    segments: &'a [&'a SegmentMeta],
 }
 
 impl SegmentStatistics<'_> {
-    /// (the column's type, its place in the segment)
-    fn locate(&self, column: &Column) -> Option<(DataType, usize)> {
+    /// A column's page in each row group; `None` in segments that lack the column.
+    fn pages(&self, column: &Column) -> Option<impl Iterator<Item = Option<&PageMeta>>> {
         let index = self.schema.index_of(&column.name).ok()?;
         // Behind the table's own columns there is the row id.
         let id = self.table.columns.get(index).map_or(ROW_ID_COLUMN, |column| column.id);
-        Some((self.schema.field(index).data_type().clone(), self.segment.column_ordinal(id)?))
+        Some(self.segments.iter().flat_map(move |segment| {
+            let ordinal = segment.column_ordinal(id);
+            segment.row_groups.iter().map(move |group| Some(&group.pages[ordinal?]))
+        }))
     }
 
-    /// The first and the last row id of each row group, where they follow each other.
+    /// The first and the last row id of each row group of one segment, where they follow each other.
     fn implicit_ids(&self, column: &Column) -> Option<Vec<RangeInclusive<i64>>> {
-        let RowIds::Base(first) = self.segment.row_ids else { return None };
+        let [segment] = self.segments else { return None };
+        let RowIds::Base(first) = segment.row_ids else { return None };
         if self.schema.index_of(&column.name).ok()? < self.table.columns.len() {
             return None;
         }
         let mut next = first.0 as i64;
-        let groups = self.segment.row_groups.iter().map(|group| {
+        let groups = segment.row_groups.iter().map(|group| {
             let begin = next;
             next += i64::from(group.rows);
             begin..=next - 1
@@ -119,9 +138,9 @@ impl SegmentStatistics<'_> {
         Some(groups.collect())
     }
 
-    fn bounds(&self, column: &Column, bound: impl Fn(&quire_types::PageMeta) -> Option<&Datum>) -> Option<ArrayRef> {
-        let (data_type, ordinal) = self.locate(column)?;
-        let values = self.segment.row_groups.iter().map(|group| datum_scalar(bound(&group.pages[ordinal]), &data_type));
+    fn bounds(&self, column: &Column, bound: impl Fn(&PageMeta) -> Option<&Datum>) -> Option<ArrayRef> {
+        let data_type = self.schema.field_with_name(&column.name).ok()?.data_type();
+        let values = self.pages(column)?.map(|page| datum_scalar(page.and_then(&bound), data_type));
         ScalarValue::iter_to_array(values.collect::<Option<Vec<_>>>()?).ok()
     }
 }
@@ -142,16 +161,17 @@ impl PruningStatistics for SegmentStatistics<'_> {
     }
 
     fn num_containers(&self) -> usize {
-        self.segment.row_groups.len()
+        self.segments.iter().map(|segment| segment.row_groups.len()).sum()
     }
 
     fn null_counts(&self, column: &Column) -> Option<ArrayRef> {
-        let (_, ordinal) = self.locate(column)?;
-        Some(Arc::new(UInt64Array::from_iter_values(self.segment.row_groups.iter().map(|g| u64::from(g.pages[ordinal].nulls)))))
+        Some(Arc::new(self.pages(column)?.map(|page| Some(u64::from(page?.nulls))).collect::<UInt64Array>()))
     }
 
     fn row_counts(&self) -> Option<ArrayRef> {
-        Some(Arc::new(UInt64Array::from_iter_values(self.segment.row_groups.iter().map(|g| u64::from(g.rows)))))
+        Some(Arc::new(UInt64Array::from_iter_values(
+            self.segments.iter().flat_map(|segment| &segment.row_groups).map(|g| u64::from(g.rows)),
+        )))
     }
 
     fn contained(&self, _column: &Column, _values: &std::collections::HashSet<ScalarValue>) -> Option<BooleanArray> {

@@ -244,7 +244,7 @@ impl Scan {
             return Ok(!verdict[row_group]);
         }
         let Some((_, Some(predicate))) = &pruned.predicate else { return Ok(false) };
-        let verdict = predicate.surviving_row_groups(&self.spec.table, &self.spec.schema, segment);
+        let verdict = predicate.surviving_row_groups(&self.spec.table, &self.spec.schema, &[segment]);
         if row_group == 0 && verdict.iter().all(|survives| !survives) && pruned.counted.insert(segment.id) {
             ScanCounters::add(&self.counters.segments_pruned, 1);
         }

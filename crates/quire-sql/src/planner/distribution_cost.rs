@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::aggregates::AggregateMode;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::execution_plan::EmissionType;
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use quire_optimizer::{aggregate_of, is_shared};
 
 use crate::table::scan_exec::ScanExec;
@@ -30,10 +31,12 @@ const GATHERED: f64 = 3.0;
 const SHARED_WORK: f64 = 1.1;
 /// Estimates are rough, and the other nodes have queries of their own.
 const TIME_SHARE_MAX: f64 = 0.9;
+/// A join hands up to so many keys to its scans as a list, which an index can look up.
+const LISTED_KEYS_MAX: f64 = 150.0;
 
 /// Whether a plan reads so few rows that nothing more need be asked.
 pub(super) fn is_small(plan: &Plan) -> bool {
-    rows_read(plan, false, 1.0) < START
+    rows_read(plan, false, &ScanExec::rows_read).together < START
 }
 
 /// Whether so many nodes would take less time, each with so many partitions.
@@ -46,11 +49,10 @@ pub(super) fn pays(plan: &Plan, nodes: usize, partitions: usize) -> bool {
     let mut work = Work { gathered: rows(plan), ..Work::default() };
     work.add(plan, &rows);
     let computed = work.aggregated * AGGREGATED + (work.joined + work.groups) * KEPT;
-    // One node computes a part once that occurs twice. Several compute it twice.
-    let (alone, together) = (rows_read(plan, false, 0.5) + computed, rows_read(plan, false, 1.0) + computed);
-    let shared = (together * SHARED_WORK + work.groups * SHUFFLED) / nodes as f64;
+    let read = rows_read(plan, false, &|scan| scan.rows_read_closely(&work.few_keys));
+    let shared = ((read.together + computed) * SHARED_WORK + work.groups * SHUFFLED) / nodes as f64;
     let fixed = (START + work.stages * (STAGE + TASK * nodes as f64)) * partitions as f64;
-    shared + fixed + work.joined * BROADCAST + work.gathered * GATHERED < alone * TIME_SHARE_MAX
+    read.together >= START && shared + fixed + work.joined * BROADCAST + work.gathered * GATHERED < (read.alone + computed) * TIME_SHARE_MAX
 }
 
 /// What a plan is expected to do beside its scans.
@@ -63,18 +65,26 @@ struct Work {
     joined: f64,
     /// The result, and the input of windows.
     gathered: f64,
+    /// See [`ScanExec::rows_read_closely`].
+    few_keys: Vec<(u64, usize)>,
 }
 
 impl Work {
     fn add(&mut self, plan: &Plan, rows: &dyn Fn(&Plan) -> f64) {
         let inputs = plan.children();
         let is_first_step = |mode: &AggregateMode| !matches!(mode, AggregateMode::Final | AggregateMode::FinalPartitioned);
-        if aggregate_of(plan.as_ref()).is_some_and(|aggregate| is_first_step(aggregate.mode())) {
-            (self.stages, self.aggregated, self.groups) = (self.stages + 1.0, self.aggregated + rows(inputs[0]), self.groups + rows(plan));
+        if let Some(aggregate) = aggregate_of(plan.as_ref()).filter(|aggregate| is_first_step(aggregate.mode())) {
+            (self.stages, self.aggregated) = (self.stages + 1.0, self.aggregated + rows(inputs[0]));
+            // Groups that come in order are neither kept nor shuffled.
+            self.groups += if *aggregate.input_order_mode() == InputOrderMode::Linear { rows(plan) } else { 0.0 };
         } else if plan.is::<SortExec>() {
             self.aggregated += rows(inputs[0]);
         } else if plan.name().ends_with("JoinExec") {
-            (self.stages, self.joined) = (self.stages + 1.0, self.joined + rows(inputs[0]));
+            let kept = rows(inputs[0]);
+            (self.stages, self.joined) = (self.stages + 1.0, self.joined + kept);
+            let join = plan.downcast_ref::<HashJoinExec>().filter(|_| (1.0..=LISTED_KEYS_MAX).contains(&kept));
+            self.few_keys
+                .extend(join.and_then(|join| Some((join.dynamic_expressions_produced().first()?.expression_id()?, kept as usize))));
         } else if plan.name().ends_with("WindowAggExec") {
             self.gathered += rows(inputs[0]);
         }
@@ -82,14 +92,29 @@ impl Work {
     }
 }
 
-/// About how many rows the scans of a plan look at. `is_limited` says that only the first rows of the plan are taken. Each copy of a shared part
-/// counts with `shared_weight`.
-fn rows_read(plan: &Plan, is_limited: bool, shared_weight: f64) -> f64 {
-    let is_limited = plan.properties().emission_type == EmissionType::Incremental && (is_limited || plan.fetch().is_some());
-    let weight = if is_shared(plan.as_ref()) { shared_weight } else { 1.0 };
-    match plan.downcast_ref::<ScanExec>() {
-        Some(_) if is_limited => 0.0,
-        Some(scan) => scan.rows_read() as f64,
-        None => weight * plan.children().into_iter().map(|input| rows_read(input, is_limited, shared_weight)).sum::<f64>(),
+/// About how many rows the scans of a plan look at. One node computes a part once that occurs twice, and several nodes compute it twice.
+#[derive(Default)]
+struct RowsRead {
+    alone: f64,
+    together: f64,
+}
+
+/// DISTINCT … LIMIT without an order ends when it has enough values.
+fn is_limited_distinct(aggregate: &AggregateExec) -> bool {
+    aggregate.limit_options().is_some() && aggregate.is_unordered_unfiltered_group_by_distinct()
+}
+
+/// `is_limited` says that only the first rows of the plan are taken.
+fn rows_read(plan: &Plan, is_limited: bool, of_scan: &dyn Fn(&ScanExec) -> usize) -> RowsRead {
+    let is_limited = plan.properties().emission_type == EmissionType::Incremental && (is_limited || plan.fetch().is_some())
+        || aggregate_of(plan.as_ref()).is_some_and(is_limited_distinct);
+    if let Some(scan) = plan.downcast_ref::<ScanExec>().filter(|_| !is_limited) {
+        let rows = of_scan(scan) as f64;
+        return RowsRead { alone: rows, together: rows };
     }
+    let weight = if is_shared(plan.as_ref()) { 0.5 } else { 1.0 };
+    plan.children()
+        .into_iter()
+        .map(|input| rows_read(input, is_limited, of_scan))
+        .fold(RowsRead::default(), |sum, read| RowsRead { alone: sum.alone + weight * read.alone, together: sum.together + read.together })
 }

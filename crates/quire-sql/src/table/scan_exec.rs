@@ -31,8 +31,10 @@ use futures::{Stream, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quire_functions::functions::members_contained;
 use quire_optimizer::{is_recursion, is_shared};
-use quire_scan::{ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Pushdown, Scan, ScanCounters, ScanError, ScanSpec, indexes_for};
-use quire_types::{RowId, TableId, TableView, TopRows};
+use quire_scan::{
+    ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Pushdown, Scan, ScanCounters, ScanError, ScanSpec, indexes_for, unpruned_share,
+};
+use quire_types::{ROW_GROUP_ROWS, RowId, TableId, TableView, TopRows};
 use quire_walk::Walk;
 
 use crate::execution::guarded_operators::Pauses;
@@ -250,6 +252,24 @@ impl ScanExec {
     /// How many rows it is thought to look at.
     pub(crate) fn rows_read(&self) -> usize {
         self.rows_expected() + if self.indexes().is_empty() { self.rows_left_out() } else { 0 }
+    }
+
+    /// A closer estimate, which takes longer: without the row groups that bounds exclude, and with the rows that indexes find for joins.
+    /// `few_keys` has the dynamic filters of joins that have few keys, each with its number of keys.
+    pub(crate) fn rows_read_closely(&self, few_keys: &[(u64, usize)]) -> usize {
+        let rows = self.rows_read();
+        let found_by_index = |(filter, keys): &(u64, usize)| {
+            let column = self.key_column(*filter, 0)?;
+            let id = self.spec.table.columns.get(column)?.id;
+            let distinct = *self.expected.table.column_statistics.get(column)?.distinct_count.get_value()?;
+            self.spec.table.indexes().any(|(_, _, key)| key.first() == Some(&id)).then(|| rows.div_ceil(distinct.max(1)) * keys)
+        };
+        if let Some(found) = few_keys.iter().filter_map(found_by_index).min() {
+            return found.min(rows);
+        }
+        // An error in a filter is for the scan to report.
+        let share = if rows > ROW_GROUP_ROWS && !self.awaits_value() { unpruned_share(&self.spec, &self.filters).ok() } else { None };
+        ((rows as f64 * share.unwrap_or(1.0)) as usize).max(self.rows_expected())
     }
 
     /// Whether a join tells it which keys to give.
