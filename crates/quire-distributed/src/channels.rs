@@ -88,6 +88,8 @@ impl Channel {
         messages: BoxStream<'static, CoordinatorToWorkerMsg>,
         context: &Arc<TaskContext>,
     ) -> Result<Messages> {
+        // Our tasks have no feeds of work, so no message need wake them to say that the feeds have ended.
+        let messages = messages.filter(|message| std::future::ready(!matches!(message, CoordinatorToWorkerMsg::WorkUnitEos))).boxed();
         let work = self.work()?;
         if self.node == work.node.own.id {
             return work.worker.coordinator_channel(HeaderMap::new(), request, messages.map(Ok).boxed()).await;

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use quire_client::Peer;
 use quire_distributed::{Cut, Node};
 use quire_kit::threads;
-use quire_optimizer::{contains_expression, is_guard, is_once};
+use quire_optimizer::{aggregate_of, contains_expression, is_guard, is_once, is_shared};
 use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
 
@@ -19,6 +21,7 @@ use crate::base::errors::datafusion_error;
 use crate::base::settings::Distribute;
 use crate::planner::distribution_cost::{is_small, pays};
 use crate::planner::per_row_subqueries::{self, reads_catalog};
+use crate::planner::plan_cache::Origin;
 use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
@@ -55,7 +58,7 @@ impl Local {
 
 impl StatementContext {
     /// A query's plan for all nodes of the group, given its plan for this one.
-    pub(crate) async fn distributed(&self, query: &Query, local: &Plan) -> Result<Result<Plan, Local>, SqlError> {
+    pub(crate) async fn distributed(&self, query: &Query, local: &Plan, origin: Origin) -> Result<Result<Plan, Local>, SqlError> {
         let mode = self.in_force().distribute;
         if mode == Distribute::Off || !self.engine.tasks.has_team() {
             return Ok(Err(Local::Alone));
@@ -66,6 +69,9 @@ impl StatementContext {
         let because = |reason: &str| Ok(Err(Local::Because(reason.to_string())));
         if let Some(reason) = obstacle(&query.plan).map_err(datafusion_error)? {
             return because(reason);
+        }
+        if shares_unstable_part(local, false) {
+            return because("it reads a subquery twice whose result depends on the order of rows");
         }
         if !self.settings.lock().get("quire.as_of")?.is_empty() {
             return because("it reads an earlier point");
@@ -81,7 +87,7 @@ impl StatementContext {
         if mode == Distribute::Auto && !pays(local, team.len(), partitions) {
             return because("several nodes are not expected to be faster");
         }
-        let (node, context, logical) = (self.engine.tasks.clone(), self.context.clone(), (query.plan.clone(), query.is_optimized));
+        let (node, context, logical) = (self.engine.tasks.clone(), self.context.clone(), (query.plan.clone(), origin));
         let cutting = cut(node, context, logical, local.clone(), team, if mode == Distribute::Auto { TABLE_ROWS_MIN } else { 1 });
         match threads::apart("plan", Box::pin(cutting)).await.map_err(datafusion_error)? {
             Cut::Distributed(plan) => Ok(Ok(plan)),
@@ -99,8 +105,8 @@ impl StatementContext {
         if !self.engine.tasks.has_team() || obstacle(&query.plan).map_err(datafusion_error)?.is_some() {
             return self.start(query, transaction).await;
         }
-        let local = query::physical(&self.context, query).await?;
-        let plan = Box::pin(self.distributed(query, &local)).await?.unwrap_or(local);
+        let (local, optimized) = query::physical(&self.context, query).await?;
+        let plan = Box::pin(self.distributed(query, &local, Origin::New(optimized.map(Box::new)))).await?.unwrap_or(local);
         Ok((plan.clone(), query::apart(query::run(&self.context, query, plan)?)))
     }
 }
@@ -123,24 +129,48 @@ fn obstacle(plan: &LogicalPlan) -> Result<Option<&'static str>> {
     Ok(found.or(is_volatile.then_some(VOLATILE)).or(reads_catalog(plan)?.then_some("it reads a system catalog")))
 }
 
+/// Whether the plan reads a part in several places whose rows may differ from one computation to the next. One node computes such a part
+/// once. Several nodes would compute it for each place, and `total = (SELECT max(total) …)` could be true of no row.
+fn shares_unstable_part(plan: &Plan, is_in_shared: bool) -> bool {
+    let is_in_shared = is_in_shared || is_shared(plan.as_ref());
+    is_in_shared && depends_on_order(plan) || plan.children().into_iter().any(|input| shares_unstable_part(input, is_in_shared))
+}
+
+/// Whether the order in which rows arrive can show in an operator's values, or in which rows it gives.
+fn depends_on_order(operator: &Plan) -> bool {
+    let mut calls = aggregate_of(operator.as_ref()).into_iter().flat_map(AggregateExec::aggr_expr);
+    let are_exact = calls.all(|call| match call.fun().name() {
+        "count" | "min" | "max" | "bool_and" | "bool_or" => true,
+        "sum" => !call.field().data_type().is_floating(),
+        _ => false,
+    });
+    !are_exact || operator.fetch().is_some() || operator.is::<GlobalLimitExec>() || operator.name().ends_with("WindowAggExec")
+}
+
 async fn cut(
     node: Arc<Node>,
     context: SessionContext,
-    (logical, is_optimized): (LogicalPlan, bool),
+    (logical, origin): (LogicalPlan, Origin),
     local: Plan,
     team: Vec<Peer>,
     rows_min: u64,
 ) -> Result<Cut> {
-    let mut state = context.state();
-    let options = state.config_mut().options_mut();
+    let mut config = context.copied_config();
+    let options = config.options_mut();
     options.extensions.insert(Cutting::default());
     // A plan in one partition has no place to be cut at.
     options.execution.target_partitions = options.execution.target_partitions.max(2);
     options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;
     options.optimizer.hash_join_single_partition_threshold = BROADCAST_BYTES_MAX;
-    let plan = match is_optimized {
-        true => per_row_subqueries::of_optimized(&state, &logical).await?,
-        false => Box::pin(per_row_subqueries::physical_plan(&state, &logical, &context.state_weak_ref())).await?.0,
+    let state = || {
+        let mut state = context.state();
+        *state.config_mut() = config.clone();
+        state
     };
-    node.cut(plan, local, team, rows_min, state.config()).await
+    let plan = match origin {
+        Origin::Kept(again) => Box::pin(again.operators_to_cut(&logical, config.options(), &state)).await?,
+        Origin::New(Some(optimized)) => per_row_subqueries::of_optimized(&state(), &optimized).await?,
+        Origin::New(None) => Box::pin(per_row_subqueries::physical_plan(&state(), &logical, &context.state_weak_ref())).await?.0,
+    };
+    node.cut(plan, local, team, rows_min, &config).await
 }

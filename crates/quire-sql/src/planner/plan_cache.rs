@@ -16,13 +16,14 @@ mod statement_key;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionContext;
@@ -38,12 +39,13 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
 use crate::base::settings::{InForce, Planning};
+use crate::planner::per_row_subqueries::of_optimized;
 use crate::planner::plan_cache::descriptions::Descriptions;
 use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;
 use crate::planner::plan_cache::plan_tables::{table_of, with_tables};
 use crate::planner::plan_cache::statement_key::{Asked, COLUMN_BYTES, Named, bytes_of, named};
-use crate::planner::query::{self, Query};
+use crate::planner::query::{self, Planned, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::table::permits::Purpose;
 use crate::table::provider::{Manifests, QuireTable};
@@ -79,6 +81,8 @@ struct Kept {
     plan: OpenPlan,
     /// `None` where runs cannot have them from here.
     operators: Option<Operators>,
+    /// Likewise for several nodes, once a run was distributed. They are not weighed: few plans have them.
+    to_cut: OnceLock<Option<Operators>>,
     columns: Arc<Vec<OutputColumn>>,
     tables: Vec<Named>,
     /// Those that users define: what is computed of enums is so for these.
@@ -102,15 +106,34 @@ enum Found {
     Known,
     /// A plan for others of its shape.
     ForOthers,
-    Plan(Box<Again>),
+    Plan(Box<Query>, Again),
+}
+
+/// A query and how it is to run on this node.
+pub(crate) struct Runnable {
+    pub(crate) query: Query,
+    pub(crate) physical: Arc<dyn ExecutionPlan>,
+    pub(crate) origin: Origin,
+}
+
+/// What a query's operators were made of, so that those for several nodes need not be planned from the start.
+pub(crate) enum Origin {
+    /// The optimized plan, if there is one.
+    New(Option<Box<LogicalPlan>>),
+    Kept(Again),
+}
+
+impl From<Planned> for Runnable {
+    fn from(Planned { query, physical, optimized }: Planned) -> Runnable {
+        Runnable { query, physical, origin: Origin::New(optimized.map(Box::new)) }
+    }
 }
 
 /// A run of a kept plan.
-struct Again {
+pub(crate) struct Again {
     kept: Arc<Kept>,
     /// Not the planner's whole state: a copy of that has all functions in it, and takes as long as a small query.
     config: Arc<ConfigOptions>,
-    query: Query,
     /// Of its open constants.
     values: Vec<Expr>,
     /// Those that the plan's scans read.
@@ -118,19 +141,53 @@ struct Again {
 }
 
 impl Again {
-    async fn operators(&self, context: &SessionContext) -> Result<Arc<dyn ExecutionPlan>> {
-        if let Some(operators) = &self.kept.operators {
-            match operators.run(&self.values, &self.tables, &self.config).await {
-                Ok(Some(run)) => {
-                    metrics::counter!("quire_sql_operators_reused_total").increment(1);
-                    return Ok(run);
-                }
-                Ok(None) => {}
-                Err(error) if cancel::check().is_err() => return Err(error),
-                Err(error) => tracing::warn!(%error, "kept operators cannot run: they are made anew"),
-            }
+    async fn operators(&self, plan: &LogicalPlan, context: &SessionContext) -> Result<Arc<dyn ExecutionPlan>> {
+        let Some(run) = self.copy_of(self.kept.operators.as_ref(), &self.config).await? else {
+            return of_optimized(&context.state(), plan).await;
+        };
+        metrics::counter!("quire_sql_operators_reused_total").increment(1);
+        Ok(run)
+    }
+
+    /// The operators that are cut into stages. `state` gives a planner with the configuration for that, which is `config`.
+    pub(super) async fn operators_to_cut(
+        &self,
+        plan: &LogicalPlan,
+        config: &Arc<ConfigOptions>,
+        state: &(dyn Fn() -> SessionState + Sync),
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        if self.kept.to_cut.get().is_none() {
+            let open = with_tables(&self.kept.plan.plan, &[], |then| self.tables.iter().find(|now| now.def.id == then.def.id).cloned())?;
+            let operators = Box::pin(operators_to_keep(&open, &self.values, &state())).await?;
+            self.kept.to_cut.get_or_init(|| operators);
         }
-        crate::planner::per_row_subqueries::of_optimized(&context.state(), &self.query.plan).await
+        match self.copy_of(self.kept.to_cut.get().and_then(Option::as_ref), config).await? {
+            Some(run) => Ok(run),
+            None => of_optimized(&state(), plan).await,
+        }
+    }
+
+    /// `None` if the operators have to be made anew.
+    async fn copy_of(&self, operators: Option<&Operators>, config: &Arc<ConfigOptions>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        let Some(operators) = operators else { return Ok(None) };
+        match operators.run(&self.values, &self.tables, config).await {
+            Err(error) if cancel::check().is_ok() => {
+                tracing::warn!(%error, "kept operators cannot run: they are made anew");
+                Ok(None)
+            }
+            run => run,
+        }
+    }
+}
+
+/// Fails only if the statement is cancelled.
+async fn operators_to_keep(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
+    match Operators::of(open, values, state).await {
+        Err(error) if cancel::check().is_ok() => {
+            tracing::warn!(%error, "a plan is kept without its operators");
+            Ok(None)
+        }
+        operators => operators,
     }
 }
 
@@ -185,7 +242,7 @@ impl Kept {
             Found::ForOthers
         } else {
             let query = Query { plan, is_optimized: true, columns: self.columns.clone() };
-            Found::Plan(Box::new(Again { kept: self, config, query, values, tables }))
+            Found::Plan(Box::new(query), Again { kept: self, config, values, tables })
         })
     }
 }
@@ -245,16 +302,20 @@ impl Plans {
         };
         let state = context.state();
         let operators = match plan.values(&asked.literals, state.config_options()) {
-            Some(values) => Operators::of(&plan, &values, &state).await.unwrap_or_else(|error| {
-                if cancel::check().is_ok() {
-                    tracing::warn!(%error, "a plan is kept without its operators");
-                }
-                None
-            }),
+            Some(values) => operators_to_keep(&plan.plan, &values, &state).await?,
             None => None,
         };
         plan.plan = with_tables(&plan.plan, &[], |table| Some(Arc::new(table.without_rows())))?;
-        let kept = Kept { asked, plan, operators, columns: query.columns.clone(), tables, types, scans: scans(optimized)? };
+        let kept = Kept {
+            asked,
+            plan,
+            operators,
+            to_cut: OnceLock::new(),
+            columns: query.columns.clone(),
+            tables,
+            types,
+            scans: scans(optimized)?,
+        };
         self.entries.insert(key, Entry::Kept(Arc::new(kept)));
         metrics::counter!("quire_sql_plans_kept_total").increment(1);
         Ok(())
@@ -263,7 +324,7 @@ impl Plans {
 
 impl StatementContext {
     /// A query and how it is to run: by a plan that was kept, where it still holds.
-    pub(crate) async fn planned(&mut self, statement: Statement) -> Result<(Query, Arc<dyn ExecutionPlan>), SqlError> {
+    pub(crate) async fn planned(&mut self, statement: Statement) -> Result<Runnable, SqlError> {
         // What the planner was told: a function may be changing a setting just now.
         let settings = self.applied.clone().filter(|settings| settings.keeps_plans);
         let (plans, context, cell) = (self.engine.plans.clone(), self.context.clone(), self.cell.clone());
@@ -278,19 +339,19 @@ impl Plans {
         context: &SessionContext,
         cell: &ScopeCell,
         statement: Statement,
-    ) -> Result<(Query, Arc<dyn ExecutionPlan>), SqlError> {
+    ) -> Result<Runnable, SqlError> {
         let Some((settings, bytes)) = settings.zip(bytes_of(&statement)) else {
-            return Ok(query::planned(context, statement).await?.into_parts());
+            return Ok(query::planned(context, statement).await?.into());
         };
         let asked = self.asked(statement, bytes, &settings.planning);
         let (mut key, mut found) = (asked.shape_key, self.find(asked.shape_key, &asked, context, cell).await?);
         if matches!(found, Found::ForOthers) {
             (key, found) = (asked.own_key, self.find(asked.own_key, &asked, context, cell).await?);
         }
-        if let Found::Plan(again) = found {
+        if let Found::Plan(query, again) = found {
             metrics::counter!("quire_sql_plans_reused_total").increment(1);
-            let physical = Box::pin(again.operators(context)).await.map_err(datafusion_error)?;
-            return Ok((again.query, physical));
+            let physical = Box::pin(again.operators(&query.plan, context)).await.map_err(datafusion_error)?;
+            return Ok(Runnable { query: *query, physical, origin: Origin::Kept(again) });
         }
         let moments = cell.moments.asked();
         let planned = query::planned(context, asked.statement()).await?;
@@ -306,7 +367,7 @@ impl Plans {
                 .await
                 .map_err(datafusion_error)?;
         }
-        Ok(planned.into_parts())
+        Ok(planned.into())
     }
 }
 

@@ -283,15 +283,15 @@ pub(crate) async fn start_result(
     context: &SessionContext,
     query: &Query,
 ) -> Result<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream), SqlError> {
-    let physical = physical(context, query).await?;
+    let (physical, _) = physical(context, query).await?;
     let stream = run(context, query, physical.clone())?;
     Ok((physical, stream))
 }
 
-/// Optimizes a plan.
-pub(super) fn physical(context: &SessionContext, query: &Query) -> Apart<Result<Arc<dyn ExecutionPlan>, SqlError>> {
+/// Optimizes a plan: see [`physical_plan`].
+pub(super) fn physical(context: &SessionContext, query: &Query) -> Apart<Result<(Arc<dyn ExecutionPlan>, Option<LogicalPlan>), SqlError>> {
     let (state, session, plan) = (context.state(), context.state_weak_ref(), query.plan.clone());
-    threads::apart("plan", async move { Ok(physical_plan(&state, &session, &plan).await?.0) })
+    threads::apart("plan", async move { physical_plan(&state, &session, &plan).await })
 }
 
 /// The same rows, made where a session need not wait for the next ones to stop.
@@ -305,12 +305,6 @@ pub(crate) struct Planned {
     pub(crate) physical: Arc<dyn ExecutionPlan>,
     /// The optimized plan, where `physical` was made of it.
     pub(crate) optimized: Option<LogicalPlan>,
-}
-
-impl Planned {
-    pub(crate) fn into_parts(self) -> (Query, Arc<dyn ExecutionPlan>) {
-        (self.query, self.physical)
-    }
 }
 
 /// Plans a query as the client wrote it, up to how it will run.

@@ -14,6 +14,7 @@ use crate::ddl::policies::changes_policies;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;
 use crate::names::now_literals::is_kept;
+use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
 use crate::session::as_of::exports_snapshot;
 use crate::session::connection::Session;
@@ -290,8 +291,8 @@ impl Session {
         if self.statement.is_in_block && exports_snapshot(&statement) {
             Box::pin(self.export_snapshot(transaction)).await?;
         }
-        let (query, physical) = Box::pin(self.statement.planned(statement)).await?;
-        let physical = Box::pin(self.statement.distributed(&query, &physical)).await?.unwrap_or(physical);
+        let Runnable { query, physical, origin } = Box::pin(self.statement.planned(statement)).await?;
+        let physical = Box::pin(self.statement.distributed(&query, &physical, origin)).await?.unwrap_or(physical);
         let served = self.statement.serve_calls(&query);
         let mut stream = query::run(&self.statement.context, &query, physical.clone())?;
         if let Some(served) = served {

@@ -12,6 +12,7 @@ use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, WireType};
 use crate::dml::response::Response;
 use crate::pg_catalog::deparse::moments::with_moments_shown;
+use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
 use crate::session::connection::Session;
 use crate::session::explain_format::{Asked, Figure, Part};
@@ -126,12 +127,12 @@ impl Session {
     /// A query's plan, and how it went.
     async fn explained_query(&mut self, statement: Statement, asked: &Asked) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
-        let (planned, physical) = match asked.verbose && asked.operators {
+        let Runnable { query: planned, physical, origin } = match asked.verbose && asked.operators {
             // What it shows is the plan before it was optimized.
-            true => Box::pin(query::plan_and_optimize(&self.statement.context, statement)).await?.into_parts(),
+            true => Box::pin(query::plan_and_optimize(&self.statement.context, statement)).await?.into(),
             false => Box::pin(self.statement.planned(statement)).await?,
         };
-        let (physical, not_distributed) = match Box::pin(self.statement.distributed(&planned, &physical)).await? {
+        let (physical, not_distributed) = match Box::pin(self.statement.distributed(&planned, &physical, origin)).await? {
             Ok(distributed) => (distributed, None),
             Err(local) => (physical, local.reason(asked.verbose).map(Part::NotDistributed)),
         };

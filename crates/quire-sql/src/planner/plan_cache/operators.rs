@@ -47,7 +47,7 @@ use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext
 use quire_optimizer::{is_less_known, rules_of_run};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::plan_cache::open::{self, OpenPlan};
+use crate::planner::plan_cache::open;
 use crate::planner::plan_cache::operators::copies::Copies;
 use crate::planner::plan_cache::plan_tables::with_tables;
 use crate::table::provider::QuireTable;
@@ -65,13 +65,13 @@ pub(super) struct Operators {
 
 impl Operators {
     /// Those of a plan, which has its tables' rows, for `values` of its constants and any others; `None` if runs could not have copies of them.
-    pub(super) async fn of(open: &OpenPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
+    pub(super) async fn of(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
         let (kept, rules) = rules_of_run(state.physical_optimizers());
         let state = SessionStateBuilder::new_from_existing(state.clone()).with_physical_optimizer_rules(kept.to_vec()).build();
         let numbered: Vec<Expr> = values.iter().enumerate().map(|(number, value)| with_number(value, number)).collect();
-        let plan = with_tables(&open.plan, &numbered, |table| Some(Arc::new(table.estimated())))?;
+        let plan = with_tables(open, &numbered, |table| Some(Arc::new(table.estimated())))?;
         let plan = state.query_planner().create_physical_plan(&plan, &state).await?;
-        let is_whole = !lacks_scans(&plan, &open.plan)? && !lacks_constants(&plan, &open.plan, values.len())?;
+        let is_whole = !lacks_scans(&plan, open)? && !lacks_constants(&plan, open, values.len())?;
         if !is_whole || !can_be_copied(&plan, !values.is_empty())? {
             return Ok(None);
         }
