@@ -252,6 +252,25 @@ describe('the console', () => {
     })
   })
 
+  it('shows what each node did for a distributed query', async () => {
+    // So many rows are a segment at once. The query gets more pairs of them until it is slow on this machine.
+    await server.psql('CREATE TABLE numbers AS SELECT n FROM generate_series(1, 20000) n')
+    let bound = 500
+    await until('a distributed query is slow', async () => {
+      bound *= 2
+      await server.psql(`SET quire.distribute = always; SELECT count(*) AS spread FROM numbers a, numbers b WHERE a.n <= ${bound} AND a.n + b.n < 0`)
+      return (await server.psql("SELECT count(*) FROM quire_profiles WHERE query LIKE '%AS spread%'")) !== '0'
+    })
+    await onPage(ADMIN, 'Profiles', async () => {
+      await page.getByRole('link', { name: 'AS spread' }).first().click()
+      await page.getByRole('columnheader', { name: 'Sent' }).waitFor()
+      for (const node of (await server.psql('SELECT name FROM quire_nodes')).split('\n')) {
+        const [, count, time, , sent] = await rows('Plan').filter({ hasText: `on ${node}` }).first().locator('td').allInnerTexts()
+        assert.match(`${count}; ${time}; ${sent}`, /^\d+; .*s; \d.*B$/s)
+      }
+    })
+  })
+
   it('runs, explains and stops SQL', () =>
     onPage(ADMIN, 'SQL', async () => {
       await page.getByRole('textbox', { name: 'SQL' }).fill('SELECT 6 * 7 AS answer, NULL AS nothing')

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt, TryStreamExt};
-use quire_tests::{Cluster, lines, program, sqlstate, until_lines};
+use quire_tests::{Cluster, ClusterBuilder, lines, program, sqlstate, until_lines};
 use tokio_postgres::Client;
 
+use crate::node_certificates::{certificates, cluster_with};
 use crate::peers::{named, pid_of};
 
 const ALWAYS: &str = "SET quire.distribute = always; SET quire.pushdown = always";
@@ -16,8 +17,11 @@ const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.k + y.k + z.k 
 
 /// Three nodes, and two tables in three segments each.
 async fn three_nodes() -> Result<(Cluster, Client)> {
-    let builder = named(3).storage_flag("--seal-rows", "50").storage_flag("--seal-parts", "3");
-    let cluster = builder.start().await?;
+    with_tables(named(3)).await
+}
+
+async fn with_tables(builder: ClusterBuilder) -> Result<(Cluster, Client)> {
+    let cluster = builder.storage_flag("--seal-rows", "50").storage_flag("--seal-parts", "3").start().await?;
     let client = cluster.connect(0).await?;
     let tables = "CREATE TABLE t (id int PRIMARY KEY, k int, price numeric(9, 2), note text, at timestamptz);
         INSERT INTO t SELECT i, nullif(i % 97, 0), i / 7.0, 'note ' || i, timestamptz '2026-01-01 00:00Z' + i * interval '17 min'
@@ -98,6 +102,116 @@ async fn answers_are_those_of_one_node_with_deltas_deletes_and_own_writes() -> R
 }
 
 #[tokio::test]
+async fn a_cached_plan_takes_the_constants_and_rows_of_each_run() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    for k in 1..7 {
+        client.batch_execute(&format!("DELETE FROM t WHERE id = {k}; INSERT INTO few VALUES ({k}, 'new')")).await?;
+        for query in [
+            format!("SELECT name, count(*) FROM t JOIN few USING (k) WHERE t.k = {k} GROUP BY name ORDER BY name"),
+            format!("SELECT id FROM t WHERE price < (SELECT max(price) FROM t WHERE k = {k}) ORDER BY price DESC LIMIT 2"),
+        ] {
+            is_alike(&mut cluster, &client, &query).await?;
+        }
+    }
+    ensure!(metric(&mut cluster, 0, "quire_sql_plans_reused_total").await? >= 12);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn groups_of_the_clustering_key_need_no_shuffle() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    // The rows of a key lie on both sides of the end of a row group.
+    let table = "CREATE TABLE items (basket int, line int, price int, PRIMARY KEY (basket, line));
+        INSERT INTO items SELECT i / 3, i % 3, i % 1000 FROM generate_series(0, 799999) i";
+    client.batch_execute(table).await?;
+    let query = "SELECT count(*), sum(total), sum(lines * lines)
+        FROM (SELECT basket, sum(price) total, count(*) lines FROM items GROUP BY basket) baskets";
+    let joined = "SELECT t.id, total FROM t JOIN (SELECT basket, sum(price) total FROM items GROUP BY basket) baskets ON basket = t.id
+        WHERE t.k = 5 ORDER BY 1";
+    let plan = lines(&client, &format!("EXPLAIN {query}")).await?.join("\n");
+    ensure!(plan.contains("Nodes: c1, ") && !plan.contains("Shuffle"), "{plan}");
+    for change in [
+        "INSERT INTO items VALUES (5, 9, 1), (200000, 9, 1); DELETE FROM items WHERE basket = 100000",
+        "UPDATE items SET price = 7 WHERE basket % 1000 = 0",
+        "BEGIN; INSERT INTO items VALUES (-1, 9, 1), (50000, 9, 1); DELETE FROM items WHERE basket = 150001",
+    ] {
+        client.batch_execute(change).await?;
+        is_alike(&mut cluster, &client, query).await?;
+        is_alike(&mut cluster, &client, joined).await?;
+    }
+    // So many rows become a segment of the transaction's own.
+    client.batch_execute("INSERT INTO items SELECT i * 10, 10, 1 FROM generate_series(1, 20000) i").await?;
+    let together = lines(&client, query).await?;
+    client.batch_execute(&format!("COMMIT; {OFF}")).await?;
+    ensure!(lines(&client, query).await? == together);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn auto_keeps_a_query_local_that_reads_little_of_a_large_table() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let table = "RESET quire.distribute; SET quire.target_partitions = 1; CREATE TABLE events (id int, second int, kind int);
+        INSERT INTO events SELECT i, i / 10, i % 1000 FROM generate_series(1, 9000000) i; CREATE INDEX ON events (id)";
+    client.batch_execute(table).await?;
+    for (query, is_distributed) in [
+        ("SELECT sum(id) FROM events WHERE kind = 7", true),
+        ("SELECT sum(id) FROM events WHERE second BETWEEN 5000 AND 6000", false),
+        ("SELECT DISTINCT kind FROM events LIMIT 3", false),
+        ("SELECT sum(second) FROM t JOIN events ON events.kind = t.k WHERE t.id = 7", true),
+        ("SELECT sum(second) FROM t JOIN events ON events.id = t.k WHERE t.id = 7", false),
+    ] {
+        let plan = lines(&client, &format!("EXPLAIN {query}")).await?.join("\n");
+        ensure!(plan.contains("Nodes: c1, ") == is_distributed, "{query}: {plan}");
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_subquery_that_is_read_twice_has_one_result() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let query = |addend: &str| {
+        format!(
+            "WITH totals AS (SELECT k, sum({addend}) total FROM t WHERE k > 0 GROUP BY k)
+            SELECT count(*) FROM totals one JOIN totals other USING (k, total)"
+        )
+    };
+    is_alike(&mut cluster, &client, &query("price")).await?;
+    let plan = lines(&client, &format!("EXPLAIN {}", query("sqrt(id)"))).await?.join("\n");
+    ensure!(plan.contains("Not Distributed: it reads a subquery twice"), "{plan}");
+    ensure!(lines(&client, &query("sqrt(id)")).await? == ["96"]);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn nodes_with_certificates_work_together() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().display().to_string();
+    certificates(&path, "main").await?;
+    let mut cluster = cluster_with(&path).compute_nodes(2).compute_flag("--node-name", "c{node}").start().await?;
+    let client = cluster.connect(0).await?;
+    client.batch_execute("CREATE TABLE t AS SELECT id FROM generate_series(1, 200000) id").await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["2"]).await?;
+    is_alike(&mut cluster, &client, "SELECT count(*), count(y.id) FROM t x LEFT JOIN t y ON y.id = x.id + 4000").await?;
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn tasks_end_with_a_time_out_and_with_their_coordinator() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    ensure!(sqlstate(&client, &format!("SET LOCAL statement_timeout = 500; {ENDLESS}")).await? == "57014");
+    until_tasks(&mut cluster, false, Duration::from_secs(5)).await?;
+    let kill = async {
+        until_tasks(&mut cluster, true, Duration::from_secs(30)).await?;
+        cluster.compute(0).kill9()
+    };
+    let (answer, killed) = tokio::join!(client.batch_execute(ENDLESS), kill);
+    killed?;
+    ensure!(answer.is_err());
+    until_tasks(&mut cluster, false, Duration::from_secs(5)).await?;
+    cluster.stop().await
+}
+
+#[tokio::test]
 async fn a_snapshot_is_the_same_on_every_node() -> Result<()> {
     let (mut cluster, client) = three_nodes().await?;
     let query = "SELECT count(*), sum(k) FROM t WHERE k > 0";
@@ -167,6 +281,18 @@ async fn a_node_that_hangs_or_dies_before_the_first_row_costs_only_time() -> Res
     cluster.compute(2).kill9()?;
     ensure!(lines(&client, query).await? == ["8908"]);
     ensure!(metric(&mut cluster, 0, "quire_distributed_fallbacks_total").await? >= 1);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_broadcast_beyond_the_memory_limit_costs_only_time() -> Result<()> {
+    let (mut cluster, client) = with_tables(named(3).compute_flag("--memory-limit", "128MiB")).await?;
+    // The planner expects few bytes of the join's smaller side, which has 160 MB. One node sorts it on disk, in batches that fit.
+    client.batch_execute("SET quire.batch_rows = 16").await?;
+    let query = "SELECT count(*) FROM t JOIN (SELECT id, repeat(note, 4000) AS long FROM t WHERE id % 2 = 0 OFFSET 0) half USING (id)
+        WHERE half.long > t.note";
+    ensure!(lines(&client, query).await? == ["4500"]);
+    ensure!(program::metric(&cluster.compute(0).metrics().await?, "quire_distributed_fallbacks_total", &["memory"]) == 1);
     cluster.stop().await
 }
 

@@ -144,6 +144,13 @@ mod tests {
     }
 
     #[test]
+    fn only_compute_nodes_give_tasks_and_read_their_rows() {
+        for path in ["/worker.WorkerService/CoordinatorChannel", "/worker.WorkerService/ExecuteTask"] {
+            assert!(may_call(Role::Compute, path) && !may_call(Role::Storage(1), path) && !may_call(Role::Admin, path), "{path}");
+        }
+    }
+
+    #[test]
     fn a_compute_node_takes_no_part_in_raft() {
         assert!(may_call(Role::Compute, "/quire.v1.Storage/Commit") && may_call(Role::Storage(1), "/quire.v1.Raft/Vote"));
         assert!(!may_call(Role::Compute, "/quire.v1.Raft/Vote") && !may_call(Role::Admin, "/quire.v1.Storage/Commit"));
