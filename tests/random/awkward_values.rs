@@ -122,6 +122,7 @@ pub(crate) async fn run(mut length: Length) -> Result<()> {
         }
     }
     println!("{cases} cases, {found} differ");
+    servers.print_distributed().await?;
     ensure!(found == 0, "answers are wrong");
     Ok(())
 }

@@ -143,9 +143,7 @@ async fn run(family: Family, cases: u64) -> Result<()> {
             findings.try_one(&mut servers, &tables, &family.case(seed, number, &tables), &repeat).await?;
             if length.is_over(findings.cases) {
                 println!("{}", findings.summary());
-                if let (queries @ 1.., fallbacks) = servers.distributed().await? {
-                    println!("distributed: {queries} queries, of which {fallbacks} ran again on one node");
-                }
+                servers.print_distributed().await?;
                 ensure!(!findings.are_bad(), "answers are wrong");
                 return Ok(());
             }

@@ -93,9 +93,12 @@ impl Servers {
         Ok(())
     }
 
-    /// See [`workers::distributed`].
-    pub(crate) async fn distributed(&mut self) -> Result<(u64, u64)> {
-        workers::distributed(self.quire.process()).await
+    /// Prints how many queries were distributed, if any.
+    pub(crate) async fn print_distributed(&mut self) -> Result<()> {
+        if let (queries @ 1.., fallbacks) = workers::distributed(self.quire.process()).await? {
+            println!("distributed: {queries} queries, of which {fallbacks} ran again on one node");
+        }
+        Ok(())
     }
 
     /// Has Quire cut rows into batches and partitions, and join them, as a seed says: a few rows then meet what otherwise only many thousand do.
