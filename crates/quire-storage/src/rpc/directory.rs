@@ -45,6 +45,8 @@ struct Directory {
     nodes: BTreeMap<u64, (v1::Peer, Instant)>,
     /// The first and the last of the reports that have come without a gap.
     heard: Option<(Instant, Instant)>,
+    /// The nodes that have left last. A node's earlier report may arrive after its last one.
+    left: VecDeque<u64>,
     totals: VecDeque<Bytes>,
     /// By group: when it last had a node, and what its nodes have counted since the last sample.
     groups: BTreeMap<String, (Instant, v1::PeerLoad)>,
@@ -65,7 +67,7 @@ impl v1::directory_server::Directory for DirectoryService {
         let from = request.extensions().get::<Caller>().and_then(Caller::address);
         let v1::ReportRequest { node, known, has_left, totals } = request.into_inner();
         let node = node.map(|node| checked(node, from)).transpose()?;
-        let inherits = node.as_ref().is_some_and(|node| !node.group.is_empty() && !node.is_draining && !has_left);
+        let id = node.as_ref().map(|node| node.id);
         let changed = self.changed.notified();
         let digest = {
             let (mut directory, now) = (self.directory.lock(), clock::now());
@@ -87,7 +89,7 @@ impl v1::directory_server::Directory for DirectoryService {
             nodes: directory.nodes.values().map(|(node, _)| node.clone()).collect(),
             digest: directory.digest(),
             is_complete: directory.is_complete(),
-            totals: if inherits { directory.totals.drain(..).collect() } else { vec![] },
+            totals: id.map(|id| directory.totals_for(id)).unwrap_or_default(),
         }))
     }
 
@@ -127,6 +129,9 @@ impl Directory {
     }
 
     fn note(&mut self, node: v1::Peer, has_left: bool, now: Instant) -> Result<(), Status> {
+        if self.left.contains(&node.id) {
+            return Ok(());
+        }
         let before = self.nodes.remove(&node.id);
         if let Some((newer, _)) = self.nodes.values().find(|(other, _)| other.address == node.address && other.started_us > node.started_us)
         {
@@ -147,12 +152,21 @@ impl Directory {
                 add(&mut sum.pages_read, load.pages_read, earlier.pages_read);
             }
         }
-        if !has_left {
+        if has_left {
+            self.left.push_front(node.id);
+            self.left.truncate(NODES_MAX);
+        } else {
             // A node that stopped without a word is replaced at once by the next one on its port.
             self.nodes.retain(|_, (other, _)| other.address != node.address);
             self.nodes.insert(node.id, (node, now));
         }
         Ok(())
+    }
+
+    /// Hands the totals over, unless the node has begun to stop while its report waited.
+    fn totals_for(&mut self, id: u64) -> Vec<Bytes> {
+        let stays = self.nodes.get(&id).is_some_and(|(node, _)| !node.group.is_empty() && !node.is_draining);
+        if stays { self.totals.drain(..).collect() } else { vec![] }
     }
 
     fn keep_totals(&mut self, totals: Bytes) {
@@ -210,6 +224,19 @@ mod tests {
         assert_eq!((directory.nodes.keys().collect::<Vec<_>>(), directory.is_complete()), (vec![&2], true));
         report(&mut directory, 3, 0, start + Duration::from_secs(60));
         assert!(!directory.is_complete());
+    }
+
+    #[test]
+    fn a_late_report_of_a_node_that_has_left_does_not_take_its_totals_back() {
+        let (mut directory, now) = (Directory::default(), clock::now());
+        report(&mut directory, 1, 0, now);
+        report(&mut directory, 2, 0, now);
+        directory.note(directory.nodes[&1].0.clone(), true, now).expect("a node may leave");
+        directory.keep_totals(Bytes::from("totals"));
+        report(&mut directory, 1, 0, now);
+        assert_eq!(directory.nodes.keys().collect::<Vec<_>>(), [&2]);
+        assert!(directory.totals_for(1).is_empty());
+        assert_eq!(directory.totals_for(2), ["totals"]);
     }
 
     #[test]
