@@ -1,0 +1,105 @@
+//! `quire load`: creates a table for files and loads them in one transaction.
+//!
+//! A first pass reads all files to their ends and decides the columns ([`plan`]). A second pass sends the rows ([`copy`]): text files in
+//! COPY's text format, Parquet files unchanged. The code is synchronous and runs on a thread of its own.
+
+mod args;
+mod bucket;
+mod columns;
+mod copy;
+mod copy_text;
+mod dates;
+mod delimited;
+mod encoding;
+mod inference;
+mod json_lines;
+mod layout;
+mod lines;
+mod numbers;
+mod parquet_file;
+mod plan;
+mod progress;
+mod source;
+#[cfg(test)]
+mod tests;
+mod text_file;
+mod value;
+
+use std::io::{Write, stdout};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use quire_kit::task::{self, wait};
+use tokio_postgres::Client;
+
+pub use self::args::LoadArgs;
+use self::columns::Column;
+use self::plan::Plan;
+use self::progress::Progress;
+use self::source::Source;
+use crate::connect::{Server, explained, quoted};
+
+/// Runs `quire load`.
+pub async fn main_load(args: LoadArgs) -> Result<ExitCode> {
+    task::blocking(move || load(&args)).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn load(args: &LoadArgs) -> Result<()> {
+    let server = Server::parse(&args.url)?;
+    // A wrong password shows before a long download.
+    let client = if args.dry_run { None } else { Some(wait(server.connect())?) };
+    let progress = Progress::new();
+    let sources = source::find(&args.files, &progress)?;
+    let table = table_name(args.table.as_deref(), &sources)?;
+    let mut existing = None;
+    if let Some(client) = &client {
+        check_types(client, args)?;
+        existing = existing_columns(client, &table)?;
+    }
+    let plan = Plan::new(table, existing, sources, args, &progress)?;
+    progress.clear();
+    for note in &plan.notes {
+        eprintln!("note: {note}");
+    }
+    if let Some(create) = &plan.create {
+        writeln!(stdout(), "{create};")?;
+    }
+    if let Some(client) = &client {
+        let rows = copy::load(client, &plan, &progress)?;
+        progress.clear();
+        writeln!(stdout(), "loaded {rows} {} into {}", if rows == 1 { "row" } else { "rows" }, plan.table)?;
+    }
+    Ok(())
+}
+
+/// The table's name, quoted for SQL.
+fn table_name(given: Option<&str>, sources: &[Source]) -> Result<String> {
+    if let Some(given) = given {
+        ensure!(given.splitn(2, '.').all(|part| !part.is_empty()), "--table takes NAME or SCHEMA.NAME");
+        return Ok(given.splitn(2, '.').map(quoted).collect::<Vec<_>>().join("."));
+    }
+    let mut stems = sources.iter().map(|source| columns::snake_case(source.stem()));
+    let first = stems.next().filter(|stem| !stem.is_empty()).context("the input has no name: name the table with --table")?;
+    ensure!(stems.all(|stem| stem == first), "the files have different names: name their table with --table");
+    Ok(quoted(&first))
+}
+
+/// Lets the server confirm that each `--type` exists, before the files are read.
+fn check_types(client: &Client, args: &LoadArgs) -> Result<()> {
+    for (column, sql_type) in &args.types {
+        let checked = wait(client.query_one("SELECT $1::text::regtype::text", &[sql_type]));
+        checked.map_err(explained).with_context(|| format!("--type {column}={sql_type}"))?;
+    }
+    Ok(())
+}
+
+/// The columns that COPY can fill, if the table exists. A domain counts as its base type.
+fn existing_columns(client: &Client, table: &str) -> Result<Option<Vec<Column>>> {
+    let sql = "SELECT attname::text,
+                      CASE WHEN typtype = 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END
+               FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type t ON t.oid = atttypid
+               WHERE attrelid = to_regclass($1::text) AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum";
+    let rows = wait(client.query(sql, &[&table])).map_err(explained)?;
+    Ok((!rows.is_empty()).then(|| rows.iter().map(|row| Column::new(row.get(0), Some(row.get(1)))).collect()))
+}

@@ -1,0 +1,140 @@
+//! The command line of `quire load`.
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
+
+use super::dates::DateOrder;
+use super::numbers::DecimalMark;
+
+/// The arguments of `quire load`.
+#[derive(Args, Clone, Debug)]
+pub struct LoadArgs {
+    /// Paths, globs, s3://, gs:// or az:// URLs, or - for standard input
+    #[arg(value_name = "FILE", required = true)]
+    pub(super) files: Vec<String>,
+    /// Table to create or add to, as NAME or SCHEMA.NAME; by default the file's name
+    #[arg(long, value_name = "NAME")]
+    pub(super) table: Option<String>,
+    /// postgres://user:password@host:port/database
+    #[arg(long, env = "QUIRE_URL", hide_env_values = true, value_name = "URL", default_value = "postgres://quire@127.0.0.1:5433/quire")]
+    pub(super) url: String,
+    /// Print the CREATE TABLE, and connect to no database
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Primary key of the new table, with commas between its columns
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
+    pub(super) primary_key: Vec<String>,
+    /// Type of a column of the new table; may be repeated
+    #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
+    pub(super) types: Vec<(String, String)>,
+    /// Format of the files; by default their contents tell
+    #[arg(long)]
+    pub(super) format: Option<Format>,
+    /// Encoding of files without a byte order mark, such as utf-8, windows-1252 or shift_jis
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub(super) encoding: Option<&'static Encoding>,
+    /// Separator of fields: a character, tab, or none for a single column
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    pub(super) separator: Option<Separator>,
+    /// Read double quotes as ordinary characters
+    #[arg(long)]
+    pub(super) no_quotes: bool,
+    /// Whether the first row has the names of the columns
+    #[arg(long)]
+    pub(super) header: Option<Header>,
+    /// Lines to skip at the top of each file
+    #[arg(long, value_name = "N")]
+    pub(super) skip: Option<u64>,
+    /// What to do with a last row that begins with "Total"
+    #[arg(long)]
+    pub(super) totals: Option<Totals>,
+    /// Text that means NULL in every column; may be repeated
+    #[arg(long, value_name = "TEXT", allow_negative_numbers = true)]
+    pub(super) null: Vec<String>,
+    /// Order of day, month and year in dates like 01/02/03
+    #[arg(long, value_name = "ORDER")]
+    pub(super) date_order: Option<DateOrder>,
+    /// Decimal mark in numbers like 1,234
+    #[arg(long, value_name = "MARK")]
+    pub(super) decimal_mark: Option<DecimalMark>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Format {
+    Csv,
+    Tsv,
+    #[value(alias = "json")]
+    Jsonl,
+    Parquet,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Header {
+    Yes,
+    No,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Totals {
+    Skip,
+    Keep,
+}
+
+/// An ASCII character, or none in a file of one column.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Separator(pub(super) Option<u8>);
+
+impl LoadArgs {
+    /// The first given option that applies only to CSV and TSV.
+    pub(super) fn delimited_option(&self) -> Option<&'static str> {
+        first_given(&[
+            ("--separator", self.separator.is_some()),
+            ("--no-quotes", self.no_quotes),
+            ("--header", self.header.is_some()),
+            ("--totals", self.totals.is_some()),
+        ])
+    }
+
+    /// The first given option that does not apply to Parquet.
+    pub(super) fn text_option(&self) -> Option<&'static str> {
+        self.delimited_option().or(first_given(&[
+            ("--encoding", self.encoding.is_some()),
+            ("--skip", self.skip.is_some()),
+            ("--null", !self.null.is_empty()),
+            ("--date-order", self.date_order.is_some()),
+            ("--decimal-mark", self.decimal_mark.is_some()),
+        ]))
+    }
+}
+
+fn first_given(options: &[(&'static str, bool)]) -> Option<&'static str> {
+    options.iter().find(|(_, is_given)| *is_given).map(|(name, _)| *name)
+}
+
+/// The type goes into SQL unquoted, so it may have only a name, one list of numbers, and brackets.
+fn column_type(text: &str) -> Result<(String, String)> {
+    let (column, sql_type) = text.rsplit_once('=').context("expected COLUMN=TYPE, such as zip=text")?;
+    let sql_type = sql_type.trim().to_lowercase();
+    let (name, rest) = sql_type.split_once('(').unwrap_or((&sql_type, ")"));
+    let are_words = |text: &str| text.chars().all(|c| c.is_alphanumeric() || " _.[]".contains(c));
+    let are_numbers = |text: &str| text.chars().all(|c| c.is_ascii_digit() || " ,".contains(c));
+    let ends_well = rest.split_once(')').is_some_and(|(numbers, words)| are_numbers(numbers) && are_words(words));
+    let mut later_words = sql_type.split([' ', '(', ')', '[', ']']).skip(1).filter(|word| !are_numbers(word));
+    let has_no_clause = later_words.all(|word| ["precision", "varying", "with", "without", "time", "zone"].contains(&word));
+    ensure!(!name.is_empty() && has_no_clause && are_words(name) && ends_well, "{sql_type:?} is not the name of a type");
+    Ok((column.to_string(), sql_type))
+}
+
+fn encoding(label: &str) -> Result<&'static Encoding> {
+    Encoding::for_label_no_replacement(label.as_bytes()).context("expected a name such as utf-8, utf-16le, windows-1252, gbk or shift_jis")
+}
+
+fn separator(text: &str) -> Result<Separator> {
+    match text.as_bytes() {
+        b"none" => Ok(Separator(None)),
+        b"tab" | b"\\t" => Ok(Separator(Some(b'\t'))),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(Separator(Some(*byte))),
+        _ => bail!("expected tab, none, or one ASCII character other than a quote or a line end"),
+    }
+}

@@ -1,0 +1,67 @@
+//! Lists and downloads objects with the credentials in the user's environment.
+
+use std::io::Write;
+
+use anyhow::{Context, Result, bail, ensure};
+use futures::{TryStreamExt, future};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
+use quire_kit::task::wait;
+
+use super::progress::Progress;
+
+/// Bytes of one request: a slow link gets them within the client's timeout of 30 s.
+const RANGE_BYTES: u64 = 8 << 20;
+
+pub(super) struct Bucket(Box<dyn ObjectStore>);
+
+impl Bucket {
+    pub(super) fn open(scheme: &str, name: &str) -> Result<Bucket> {
+        let prefix = match scheme {
+            "s3" => "AWS_",
+            "gs" => "GOOGLE_",
+            "az" => "AZURE_",
+            _ => bail!("cannot read {scheme}:// URLs: give a path, or an s3://, gs:// or az:// URL"),
+        };
+        ensure!(!name.contains(['@', ':']), "a bucket's URL takes no credentials or port: set the {prefix}… variables");
+        let variables = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let variables = variables.filter(|(name, value)| name.starts_with(prefix) && !value.is_empty());
+        let settings: Vec<_> = variables.map(|(name, value)| (name.to_lowercase(), value)).collect();
+        let has = |wanted: &str| settings.iter().any(|(name, _)| name == wanted);
+        // The library would pass over the profile and act in the machine's role.
+        ensure!(
+            has("aws_access_key_id") || !(has("aws_profile") || has("aws_shared_credentials_file")),
+            "AWS profiles are not read: run `eval \"$(aws configure export-credentials --format env)\"` first"
+        );
+        let url = format!("{scheme}://{name}");
+        let (store, _) = object_store::parse_url_opts(&url.parse()?, settings).with_context(|| format!("cannot open {url}"))?;
+        Ok(Bucket(store))
+    }
+
+    /// The object with this key, or the objects that match this glob, by name.
+    pub(super) fn find(&self, pattern: &str) -> Result<Vec<ObjectMeta>> {
+        ensure!(!pattern.is_empty() && !pattern.ends_with('/'), "name an object, or several with a glob such as *.csv");
+        let Some(wildcard) = pattern.find(['*', '?', '[']) else { return Ok(vec![wait(self.0.head(&Path::parse(pattern)?))?]) };
+        let folder = Path::parse(pattern[..wildcard].rsplit_once('/').map_or("", |(folder, _)| folder))?;
+        let glob = glob::Pattern::new(pattern)?;
+        let options = glob::MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: true };
+        // Empty objects mark folders and finished jobs.
+        let matches = |object: &ObjectMeta| future::ready(object.size > 0 && glob.matches_with(object.location.as_ref(), options));
+        let mut objects: Vec<ObjectMeta> = wait(self.0.list(Some(&folder)).try_filter(matches).try_collect())?;
+        ensure!(!objects.is_empty(), "no object matches");
+        objects.sort_by(|a, b| a.location.cmp(&b.location));
+        Ok(objects)
+    }
+
+    /// Returns the object's size. Fails if the object is replaced meanwhile.
+    pub(super) fn download(&self, object: &ObjectMeta, to: &mut impl Write, progress: &Progress) -> Result<u64> {
+        for start in (0..object.size).step_by(RANGE_BYTES as usize) {
+            let range = start..object.size.min(start + RANGE_BYTES);
+            let options = GetOptions { range: Some(range.into()), if_match: object.e_tag.clone(), ..GetOptions::default() };
+            let bytes = wait(wait(self.0.get_opts(&object.location, options))?.bytes())?;
+            to.write_all(&bytes)?;
+            progress.advance(bytes.len());
+        }
+        Ok(object.size)
+    }
+}

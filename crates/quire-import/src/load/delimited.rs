@@ -1,0 +1,113 @@
+//! Splits CSV and TSV into records.
+//!
+//! The `csv` crate does not serve here: it accepts an unclosed quote and so swallows rows, and it does not tell `""` from an empty field.
+
+use std::ops::Range;
+
+use anyhow::{Context, Result, ensure};
+
+use super::lines::{Lines, ROW_BYTES_MAX};
+use super::value::{COLUMNS_MAX, Cell, excerpt};
+
+#[derive(Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) separator: Option<u8>,
+    pub(super) has_quotes: bool,
+    /// Spaces after a separator are not part of the field.
+    pub(super) is_padded: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Record {
+    /// The line on which the record begins.
+    pub(super) line: u64,
+    text: String,
+    /// Each field's place in `text`, and whether it was quoted.
+    fields: Vec<(Range<usize>, bool)>,
+}
+
+impl Record {
+    pub(super) fn width(&self) -> usize {
+        self.fields.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    pub(super) fn is_blank(&self) -> bool {
+        self.text.trim_start().is_empty()
+    }
+
+    /// The fields without surrounding spaces.
+    pub(super) fn trimmed(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(|(range, _)| self.text[range.clone()].trim())
+    }
+
+    /// As in COPY, an empty field is NULL unless it is quoted.
+    pub(super) fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
+        self.fields
+            .iter()
+            .map(|(range, is_quoted)| if range.is_empty() && !is_quoted { Cell::Null } else { Cell::Field(&self.text[range.clone()]) })
+    }
+
+    /// Whether each unquoted field after a separator is empty or begins with a space, and some do begin so.
+    pub(super) fn is_padded(&self) -> bool {
+        let mut fields = self.fields.iter().skip(1).filter(|(range, is_quoted)| !is_quoted && !range.is_empty()).peekable();
+        fields.peek().is_some() && fields.all(|(range, _)| self.text[range.clone()].starts_with(' '))
+    }
+
+    pub(super) fn excerpt(&self) -> String {
+        excerpt(self.trimmed().collect::<Vec<_>>().join(", ").trim_end_matches([',', ' ']))
+    }
+
+    /// Replaces this record by the next one. Returns false at the end of the file.
+    pub(super) fn read(&mut self, lines: &mut Lines, dialect: Dialect) -> Result<bool> {
+        self.text.clear();
+        self.fields.clear();
+        let Some((line, mut rest)) = lines.next_text()? else { return Ok(false) };
+        self.line = line;
+        let is_padding = |c: char| c == ' ' && dialect.separator != Some(b' ');
+        let unclosed = || format!("line {line}: a quote is not closed; if quotes are ordinary characters here, give --no-quotes");
+        loop {
+            let (start, unpadded) = (self.text.len(), rest.trim_start_matches(is_padding));
+            let is_quoted = dialect.has_quotes && unpadded.starts_with('"');
+            if is_quoted {
+                rest = &unpadded[1..];
+                rest = loop {
+                    if let Some(after) = self.push_quoted(rest) {
+                        break after;
+                    }
+                    ensure!(self.text.len() <= ROW_BYTES_MAX, unclosed());
+                    rest = lines.next_text()?.with_context(unclosed)?.1;
+                };
+            } else if dialect.is_padded {
+                rest = unpadded;
+            }
+            let end = rest.bytes().position(|byte| Some(byte) == dialect.separator);
+            let field = end.map_or_else(|| rest.trim_end_matches(['\r', '\n']), |end| &rest[..end]);
+            if is_quoted {
+                let advice = "write a quote inside quotes as \"\", or give --no-quotes";
+                ensure!(field.trim().is_empty(), "line {line}: {} follows a closing quote; {advice}", excerpt(field));
+            } else {
+                self.text.push_str(field);
+            }
+            self.fields.push((start..self.text.len(), is_quoted));
+            let Some(end) = end else { return Ok(true) };
+            ensure!(self.width() <= COLUMNS_MAX, "line {line} has more than {COLUMNS_MAX} fields, the most that a table can have");
+            rest = &rest[end + 1..];
+        }
+    }
+
+    /// Appends text up to the closing quote. Returns what follows that quote, if this line has it.
+    fn push_quoted<'a>(&mut self, mut rest: &'a str) -> Option<&'a str> {
+        while let Some((before, after)) = rest.split_once('"') {
+            self.text.push_str(before);
+            let Some(after) = after.strip_prefix('"') else { return Some(after) };
+            self.text.push('"');
+            rest = after;
+        }
+        self.text.push_str(rest);
+        None
+    }
+}

@@ -1,0 +1,257 @@
+//! Gathers what all values of a column have in common, and decides its type, decimal mark and date order from that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use chrono::NaiveTime;
+
+use super::dates::{DateOrder, Timestamp};
+use super::numbers::{self, DecimalMark, Number};
+use super::value::{Cell, Class, excerpt, is_missing};
+
+/// Where a value stands.
+pub(super) struct Origin<'a> {
+    pub(super) file: &'a str,
+    pub(super) line: u64,
+    /// In this file `1.234` is not a thousand.
+    pub(super) implies_decimal_point: bool,
+}
+
+/// The `N` ways to read a column: its decimal marks or its date orders. The strings are examples for messages.
+pub(super) struct Readings<const N: usize> {
+    /// For each reading, the first value that only others can read.
+    refuted_by: [Option<String>; N],
+    /// The first value that two readings read differently.
+    ambiguous: Option<String>,
+}
+
+impl<const N: usize> Default for Readings<N> {
+    fn default() -> Self {
+        Readings { refuted_by: [const { None }; N], ambiguous: None }
+    }
+}
+
+impl<const N: usize> Readings<N> {
+    /// Returns whether any reading gave a value.
+    fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], example: &impl Fn() -> String) -> bool {
+        let Some(first) = values.iter().flatten().next() else { return false };
+        for (value, refuted_by) in values.iter().zip(&mut self.refuted_by) {
+            match value {
+                None => refuted_by.get_or_insert_with(example),
+                Some(value) if value != first => self.ambiguous.get_or_insert_with(example),
+                Some(_) => continue,
+            };
+        }
+        true
+    }
+
+    fn possible(&self) -> Vec<usize> {
+        (0..N).filter(|reading| self.refuted_by[*reading].is_none()).collect()
+    }
+
+    /// The reading of the columns that allow only one, if they agree.
+    pub(super) fn common<'a>(columns: impl Iterator<Item = &'a Self>) -> Option<usize> {
+        let mut proven = columns.map(Self::possible).filter(|possible| possible.len() == 1).flatten();
+        proven.next().filter(|first| proven.all(|other| other == *first))
+    }
+
+    /// The index of the reading: the one that `option` gave, the only one that the values allow, or that of the other columns.
+    pub(super) fn choose(&self, given: Option<usize>, common: Option<usize>, option: &str, names: [&str; N]) -> Result<usize> {
+        if let Some(given) = given {
+            let Some(example) = &self.refuted_by[given] else { return Ok(given) };
+            bail!("{example} does not fit {option} {}", names[given]);
+        }
+        let possible = self.possible();
+        match (&possible[..], &self.ambiguous, common) {
+            ([], ..) => {
+                let examples: BTreeSet<&str> = self.refuted_by.iter().flatten().map(String::as_str).collect();
+                bail!("{} follow different conventions: correct them, or load the column as text", Vec::from_iter(examples).join(" and "))
+            }
+            ([only], ..) | ([only, ..], None, _) => Ok(*only),
+            (_, _, Some(common)) if possible.contains(&common) => Ok(common),
+            (_, Some(example), _) => {
+                let options: Vec<String> = possible.iter().map(|reading| format!("{option} {}", names[*reading])).collect();
+                bail!("{example} is ambiguous: give {}", options.join(" or "))
+            }
+        }
+    }
+}
+
+/// The sizes of a column's numbers under one decimal mark.
+#[derive(Default)]
+struct Digits {
+    whole_max: usize,
+    /// The least and the greatest number of decimals.
+    scales: Option<(usize, usize)>,
+    /// Without trailing zeros.
+    needed_scale: usize,
+    has_float: bool,
+    exceeds_float: bool,
+    exceeds_bigint: bool,
+}
+
+impl Digits {
+    fn observe(&mut self, number: &Number, text: &str) {
+        let (whole, scale) = (number.whole_digits(), number.fraction.len());
+        self.whole_max = self.whole_max.max(whole);
+        self.scales = Some(self.scales.map_or((scale, scale), |(min, max)| (min.min(scale), max.max(scale))));
+        let needed = number.fraction.trim_end_matches('0').len().saturating_add_signed(-isize::from(number.exponent.unwrap_or(0)));
+        self.needed_scale = self.needed_scale.max(needed);
+        self.has_float |= number.exponent.is_some() || !number.is_finite;
+        // A double holds whole numbers of 15 digits, is printed with up to 17 after leading zeros, and ends near 1e308.
+        let digits = if whole <= 1 { number.fraction.trim_start_matches('0').len() } else { whole + scale };
+        self.exceeds_float |=
+            whole > 15 || digits > 17 || scale > 24 || number.exponent.is_some_and(|exponent| exponent.unsigned_abs() > 280);
+        self.exceeds_bigint |= whole > 18 && text.parse::<i64>().is_err();
+    }
+
+    /// The precisions leave room for later loads.
+    fn sql_type(&self) -> String {
+        match self.scales {
+            _ if self.has_float => if self.exceeds_float { "numeric" } else { "double precision" }.into(),
+            Some((0, 0)) if !self.exceeds_bigint => "bigint".into(),
+            Some((min, scale)) if min == scale && self.whole_max + scale <= 38 => {
+                format!("numeric({},{scale})", if self.whole_max + scale <= 15 { 18 } else { 38 })
+            }
+            _ => "numeric".into(),
+        }
+    }
+}
+
+/// What the values of a column have shown. The strings are first examples, for messages.
+#[derive(Default)]
+pub(super) struct Profile {
+    /// The number of values in each class.
+    classes: BTreeMap<Class, (u64, String)>,
+    pub(super) marks: Readings<2>,
+    pub(super) orders: Readings<3>,
+    digits: [Digits; 2],
+    /// A number or boolean that is meant as text, with the reason.
+    code: Option<String>,
+    /// Some text is more than a number with a unit.
+    has_words: bool,
+    has_time: bool,
+    pub(super) after_midnight: Option<String>,
+    pub(super) with_zone: Option<String>,
+    without_zone: Option<String>,
+    /// A word such as `n/a`.
+    pub(super) missing: Option<String>,
+}
+
+impl Profile {
+    pub(super) fn observe(&mut self, cell: &Cell, origin: &Origin) {
+        let text = cell.text().trim();
+        let example = || format!("{} ({}, line {})", excerpt(text), origin.file, origin.line);
+        if is_missing(text) {
+            if !text.is_empty() {
+                self.missing.get_or_insert_with(example);
+            }
+            return;
+        }
+        let class = if matches!(cell, Cell::Json(_)) && text.starts_with(['[', '{']) {
+            Class::Nested
+        } else if self.observe_number(cell, origin, &example) {
+            Class::Number
+        } else if self.observe_date(text, &example) {
+            Class::Date
+        } else {
+            Class::of_other(text)
+        };
+        match (class, cell) {
+            (Class::Number | Class::Boolean, Cell::JsonString(_)) if self.code.is_none() => {
+                self.code = Some(example() + " is a JSON string")
+            }
+            (Class::Number, Cell::Field(_)) if self.code.is_none() && numbers::is_code(text) => {
+                self.code = Some(example() + " looks like a code")
+            }
+            (Class::Text, _) if !self.has_words => self.has_words = !has_unit(text),
+            _ => {}
+        }
+        self.classes.entry(class).or_insert_with(|| (0, example())).0 += 1;
+    }
+
+    fn observe_number(&mut self, cell: &Cell, origin: &Origin, example: &impl Fn() -> String) -> bool {
+        let text = cell.text().trim();
+        let with_point = Number::parse(text, DecimalMark::Point);
+        let with_comma = match cell {
+            Cell::Json(_) => with_point,
+            _ if !text.contains(['.', ',']) => with_point,
+            _ if origin.implies_decimal_point && !text.contains(',') => None,
+            _ => Number::parse(text, DecimalMark::Comma),
+        };
+        let numbers = [with_point, with_comma];
+        for (digits, number) in self.digits.iter_mut().zip(&numbers) {
+            if let Some(number) = number {
+                digits.observe(number, text);
+            }
+        }
+        self.marks.observe(&numbers, example)
+    }
+
+    fn observe_date(&mut self, text: &str, example: &impl Fn() -> String) -> bool {
+        let Some(timestamp) = Timestamp::parse(text) else { return false };
+        if !self.orders.observe(&DateOrder::ALL.map(|order| timestamp.date(order)), example) {
+            return false;
+        }
+        self.has_time |= timestamp.time.is_some();
+        if timestamp.time > Some(NaiveTime::MIN) {
+            self.after_midnight.get_or_insert_with(example);
+        }
+        if timestamp.zone.is_empty() { &mut self.without_zone } else { &mut self.with_zone }.get_or_insert_with(example);
+        true
+    }
+
+    /// The class that holds all values.
+    pub(super) fn class(&self) -> Class {
+        match self.classes.keys().next() {
+            _ if self.classes.contains_key(&Class::Nested) => Class::Nested,
+            Some(only) if self.classes.len() == 1 && self.code.is_none() => *only,
+            _ => Class::Text,
+        }
+    }
+
+    /// Whether the numbers have the five digits of a spreadsheet's count of days.
+    pub(super) fn may_be_serial_dates(&self, mark: DecimalMark) -> bool {
+        self.class() == Class::Number && self.digits[mark as usize].whole_max == 5
+    }
+
+    pub(super) fn needed_scale(&self, mark: DecimalMark) -> usize {
+        self.digits[mark as usize].needed_scale
+    }
+
+    pub(super) fn sql_type(&self, mark: DecimalMark) -> Result<String> {
+        let name = match self.class() {
+            Class::Number => return Ok(self.digits[mark as usize].sql_type()),
+            Class::Date => match (&self.with_zone, &self.without_zone) {
+                (Some(with), Some(without)) => {
+                    bail!("{with} has a time zone and {without} has none: with --type COLUMN=timestamptz the session's zone fills in")
+                }
+                (Some(_), None) => "timestamptz",
+                _ if self.has_time => "timestamp",
+                _ => "date",
+            },
+            Class::Text => "text",
+            Class::Boolean => "boolean",
+            Class::Time => "time",
+            Class::Uuid => "uuid",
+            Class::Nested => "jsonb",
+        };
+        Ok(name.into())
+    }
+
+    /// Why a column is text, if the user would expect another type.
+    pub(super) fn reason_for_text(&self) -> Option<String> {
+        let (most, (_, usual)) = self.classes.iter().max_by_key(|(_, (count, _))| count)?;
+        if *most == Class::Text {
+            return (!self.has_words).then(|| format!("{usual} has a unit"));
+        }
+        let Some((_, (_, exception))) = self.classes.iter().find(|(class, _)| *class != most) else { return self.code.clone() };
+        Some(format!("{exception} is not of the same type as {usual}"))
+    }
+}
+
+fn has_unit(text: &str) -> bool {
+    let amount = text.split_once(' ').filter(|(_, unit)| unit.len() <= 3).map_or(text, |(amount, _)| amount);
+    let amount = amount.replace(['$', '€', '£', '¥', '₹', '%'], "");
+    amount != text && Class::of(amount.trim()) == Class::Number
+}

@@ -1,0 +1,65 @@
+//! Reads numbered lines that end with LF, CRLF or CR, in any mix.
+
+use std::io::{BufRead, BufReader, Read};
+
+use anyhow::{Context, Result, ensure};
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+/// A row is held in memory. The limit stops a file without line ends, or with an unclosed quote.
+pub(super) const ROW_BYTES_MAX: usize = 64 << 20;
+const BUFFER_BYTES: usize = 64 << 10;
+
+pub(super) struct Lines {
+    reader: BufReader<Box<dyn Read>>,
+    encoding: &'static Encoding,
+    line: Vec<u8>,
+    /// The number of the last line that was read, from 1.
+    pub(super) number: u64,
+}
+
+impl Lines {
+    /// Converts from `encoding`, and drops a byte order mark. UTF-8 passes unchanged, also where it is invalid.
+    pub(super) fn new(bytes: Box<dyn Read>, encoding: &'static Encoding) -> Lines {
+        let from = (encoding != UTF_8).then_some(encoding);
+        let decoded = DecodeReaderBytesBuilder::new().encoding(from).utf8_passthru(true).strip_bom(true).build(bytes);
+        Lines { reader: BufReader::with_capacity(BUFFER_BYTES, Box::new(decoded)), encoding, line: vec![], number: 0 }
+    }
+
+    pub(super) fn skip(mut self, count: u64) -> Result<Lines> {
+        while self.number < count && self.next_bytes()?.is_some() {}
+        Ok(self)
+    }
+
+    /// The next line with its end.
+    pub(super) fn next_bytes(&mut self) -> Result<Option<&[u8]>> {
+        self.line.clear();
+        let number = self.number + 1;
+        while !self.line.ends_with(b"\n") {
+            let buffer = self.reader.fill_buf().with_context(|| format!("line {number}: the file is damaged or cut short"))?;
+            if buffer.is_empty() || self.line.ends_with(b"\r") && buffer[0] != b'\n' {
+                break;
+            }
+            let length = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r')).map_or(buffer.len(), |end| end + 1);
+            self.line.extend_from_slice(&buffer[..length]);
+            self.reader.consume(length);
+            ensure!(self.line.len() <= ROW_BYTES_MAX, "line {number} is longer than {} MiB", ROW_BYTES_MAX >> 20);
+        }
+        if self.line.is_empty() {
+            return Ok(None);
+        }
+        self.number = number;
+        Ok(Some(&self.line))
+    }
+
+    /// The number of the next line, and its text with its end.
+    pub(super) fn next_text(&mut self) -> Result<Option<(u64, &str)>> {
+        let (number, encoding) = (self.number + 1, self.encoding);
+        let Some(bytes) = self.next_bytes()? else { return Ok(None) };
+        ensure!(!bytes.contains(&0), "line {number} has a NUL character, which text in a database cannot hold");
+        // The decoder writes the replacement character for bytes that it cannot convert.
+        let text = str::from_utf8(bytes).ok().filter(|text| encoding == UTF_8 || !text.contains(char::REPLACEMENT_CHARACTER));
+        let text = text.with_context(|| format!("line {number} is not valid {}: correct it, or give --encoding", encoding.name()))?;
+        Ok(Some((number, text)))
+    }
+}

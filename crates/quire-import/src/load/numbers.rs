@@ -1,0 +1,100 @@
+//! Reads numbers as people write them: `1.234,5`, `1'234.5`, `(3.25)`, `3.25-`.
+
+use clap::ValueEnum;
+
+/// The words for values that are not finite. `Nan` is left out because it is a name.
+const NOT_FINITE: &[&str] = &["NaN", "nan", "inf", "Inf", "INF", "infinity", "Infinity"];
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum DecimalMark {
+    Point,
+    Comma,
+}
+
+impl DecimalMark {
+    pub(super) const ALL: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Number<'a> {
+    is_negative: bool,
+    /// The digits before the mark with their group separators, or the word of a value that is not finite.
+    whole: &'a str,
+    pub(super) fraction: &'a str,
+    pub(super) exponent: Option<i16>,
+    pub(super) is_finite: bool,
+}
+
+impl<'a> Number<'a> {
+    pub(super) fn parse(text: &'a str, mark: DecimalMark) -> Option<Number<'a>> {
+        let negated =
+            text.strip_prefix(['-', '−']).or_else(|| text.strip_suffix('-')).or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
+        let (is_negative, text) = (negated.is_some(), negated.or_else(|| text.strip_prefix('+')).unwrap_or(text));
+        if !text.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
+            return NOT_FINITE.contains(&text).then_some(Number {
+                is_negative,
+                whole: text,
+                fraction: "",
+                exponent: None,
+                is_finite: false,
+            });
+        }
+        let (mantissa, exponent) = match text.split_once(['e', 'E']) {
+            Some((mantissa, exponent)) => (mantissa, Some(exponent.parse().ok()?)),
+            None => (text, None),
+        };
+        let (whole, fraction) = match mantissa.split_once([if mark == DecimalMark::Point { '.' } else { ',' }]) {
+            Some((_, "")) => return None,
+            parts => parts.unwrap_or((mantissa, "")),
+        };
+        let is_valid = are_digits(fraction) && (are_digits(whole) || exponent.is_none() && is_grouped(whole));
+        is_valid.then_some(Number { is_negative, whole, fraction, exponent, is_finite: true })
+    }
+
+    pub(super) fn whole_digits(&self) -> usize {
+        self.whole.bytes().filter(u8::is_ascii_digit).count()
+    }
+
+    /// Appends the number as SQL reads it.
+    pub(super) fn write(&self, out: &mut String) {
+        if self.is_negative && !self.whole.eq_ignore_ascii_case("nan") {
+            out.push('-');
+        }
+        if self.whole.is_empty() {
+            out.push('0');
+        }
+        out.extend(self.whole.chars().filter(char::is_ascii_alphanumeric));
+        if !self.fraction.is_empty() {
+            out.extend([".", self.fraction]);
+        }
+        if let Some(exponent) = self.exponent {
+            out.extend(["e", &exponent.to_string()]);
+        }
+    }
+}
+
+/// Whether a text that reads as a number is more likely a code: `01234`, `+4930123456`, `123 456 789`, `12E3`, `10.100.100.100`.
+pub(super) fn is_code(text: &str) -> bool {
+    let consists_of_digits_and = |others: &[u8]| text.bytes().all(|byte| byte.is_ascii_digit() || others.contains(&byte));
+    matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..] | [b'+' | b'-', b'0', b'0'..=b'9', ..])
+        || !are_digits(text)
+            && (consists_of_digits_and(b"eE")
+                || text.len() > 8 && (consists_of_digits_and(b"+ ") || text.parse::<std::net::Ipv4Addr>().is_ok()))
+}
+
+pub(super) fn are_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Groups of three digits, or India's groups of two before the last three.
+fn is_grouped(whole: &str) -> bool {
+    let Some(separator) = whole.chars().find(|c| ".,'’ \u{a0}\u{202f}\u{2009}".contains(*c)) else { return false };
+    let mut groups = whole.split(separator);
+    let (Some(first), Some(last)) = (groups.next(), groups.next_back()) else { return false };
+    let inner_are = |length: usize| groups.clone().all(|group| group.len() == length);
+    (1..=3).contains(&first.len())
+        && !first.starts_with('0')
+        && last.len() == 3
+        && (inner_are(3) || separator == ',' && first.len() <= 2 && inner_are(2))
+        && whole.split(separator).all(are_digits)
+}

@@ -1,0 +1,129 @@
+//! The columns of a Parquet file, from its footer, and its rows, for the search for one that the server refuses.
+
+use std::io::{BufReader, Read};
+
+use anyhow::{Context, Result};
+use arrow::array::RecordBatch;
+use arrow::datatypes::DataType;
+use bytes::Bytes;
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
+use parquet::basic::{ConvertedType, LogicalType};
+use parquet::errors::ParquetError;
+use parquet::file::reader::{ChunkReader, Length};
+use parquet::schema::types::Type;
+
+use super::source::{Extent, Source};
+
+/// Rows of one COPY in the search.
+const BATCH_ROWS: usize = 32 << 10;
+
+pub(super) struct ParquetFile {
+    bytes: Extent,
+    footer: ArrowReaderMetadata,
+}
+
+impl ParquetFile {
+    pub(super) fn open(source: &Source) -> Result<ParquetFile> {
+        let bytes = source.stored()?;
+        let footer =
+            ArrowReaderMetadata::load(&bytes, Default::default()).context("the file is not Parquet, or is damaged or cut short")?;
+        Ok(ParquetFile { bytes, footer })
+    }
+
+    /// Each column's name and SQL type. A column of Parquet's null type has none.
+    pub(super) fn columns(&self) -> impl Iterator<Item = (String, Option<String>)> {
+        let fields = self.footer.schema().fields().iter().zip(self.footer.parquet_schema().root_schema().get_fields());
+        fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| sql_type(field.data_type(), stored))))
+    }
+
+    pub(super) fn batches(&self) -> Result<ParquetRecordBatchReader> {
+        Ok(ParquetRecordBatchReaderBuilder::new_with_metadata(self.bytes.clone(), self.footer.clone())
+            .with_batch_size(BATCH_ROWS)
+            .build()?)
+    }
+}
+
+/// A Parquet file of these rows.
+pub(super) fn encode(batch: &RecordBatch) -> Result<Bytes> {
+    let mut writer = ArrowWriter::try_new(vec![], batch.schema(), None)?;
+    writer.write(batch)?;
+    Ok(writer.into_inner()?.into())
+}
+
+/// Arrow's types do not tell UUID and JSON from bytes and text, so `stored` does.
+fn sql_type(data_type: &DataType, mut stored: &Type) -> String {
+    use DataType::*;
+    while stored.is_group()
+        && let [only] = stored.get_fields()
+    {
+        stored = only;
+    }
+    let info = stored.get_basic_info();
+    let name = match data_type {
+        Dictionary(_, values) => return sql_type(values, stored),
+        RunEndEncoded(_, values) => return sql_type(values.data_type(), stored),
+        List(item) | LargeList(item) | FixedSizeList(item, _) | ListView(item) | LargeListView(item) => {
+            return if item.data_type().is_nested() { "jsonb".into() } else { sql_type(item.data_type(), stored) + "[]" };
+        }
+        Decimal32(precision, scale) | Decimal64(precision, scale) | Decimal128(precision, scale) | Decimal256(precision, scale) => {
+            return format!("numeric({precision},{scale})");
+        }
+        Struct(_) | Map(..) | Union(..) => "jsonb",
+        _ if info.logical_type_ref() == Some(&LogicalType::Uuid) => "uuid",
+        _ if info.converted_type() == ConvertedType::JSON => "jsonb",
+        _ if info.converted_type() == ConvertedType::ENUM => "text",
+        Boolean => "boolean",
+        Int8 | Int16 | UInt8 => "smallint",
+        Int32 | UInt16 => "integer",
+        Int64 | UInt32 => "bigint",
+        UInt64 => "numeric(20,0)",
+        Float16 | Float32 => "real",
+        Float64 => "double precision",
+        Date32 | Date64 => "date",
+        Time32(_) | Time64(_) => "time",
+        Timestamp(_, None) => "timestamp",
+        Timestamp(_, Some(_)) => "timestamptz",
+        Duration(_) | Interval(_) => "interval",
+        Binary | LargeBinary | BinaryView | FixedSizeBinary(_) => "bytea",
+        Utf8 | LargeUtf8 | Utf8View | Null => "text",
+    };
+    name.into()
+}
+
+/// The one of two types that holds the values of both exactly.
+pub(super) fn wider<'a>(a: &'a str, b: &'a str) -> Option<&'a str> {
+    let chains: [&[&str]; 4] = [
+        &[a],
+        &["smallint", "integer", "bigint", "numeric(20,0)"],
+        &["smallint", "real", "double precision"],
+        &["integer", "double precision"],
+    ];
+    let chain = chains.into_iter().find(|chain| chain.contains(&a) && chain.contains(&b))?;
+    chain.iter().copied().rfind(|name| [a, b].contains(name))
+}
+
+impl Length for Extent {
+    fn len(&self) -> u64 {
+        self.end - self.start
+    }
+}
+
+impl ChunkReader for Extent {
+    type T = BufReader<Extent>;
+
+    fn get_read(&self, start: u64) -> Result<Self::T, ParquetError> {
+        let mut rest = self.clone();
+        rest.start += start.min(self.len());
+        Ok(BufReader::new(rest))
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
+        if start.saturating_add(length as u64) > self.len() {
+            return Err(ParquetError::EOF(format!("the file has no {length} bytes at offset {start}")));
+        }
+        let mut bytes = vec![0; length];
+        self.get_read(start)?.read_exact(&mut bytes)?;
+        Ok(bytes.into())
+    }
+}

@@ -1,0 +1,39 @@
+//! The progress bar, which shows only on a terminal.
+
+use std::io::Read;
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+/// Counts the stored bytes that one phase has read.
+pub(super) struct Progress(ProgressBar);
+
+impl Progress {
+    pub(super) fn new() -> Progress {
+        let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}, {eta} left").expect("the template is valid");
+        Progress(ProgressBar::new(0).with_style(style))
+    }
+
+    /// For a look at the start of a file, which does not count.
+    pub(super) fn hidden() -> Progress {
+        Progress(ProgressBar::hidden())
+    }
+
+    pub(super) fn begin(&self, phase: &'static str, bytes: u64) {
+        self.0.set_message(phase);
+        self.0.set_length(bytes);
+        self.0.reset();
+    }
+
+    pub(super) fn advance(&self, bytes: usize) {
+        self.0.inc(bytes as u64);
+    }
+
+    pub(super) fn counting<R: Read>(&self, reader: R) -> impl Read + use<R> {
+        self.0.wrap_read(reader)
+    }
+
+    /// Removes the bar until the next phase begins.
+    pub(super) fn clear(&self) {
+        self.0.finish_and_clear();
+    }
+}

@@ -1,0 +1,178 @@
+//! Finds the files that the arguments name, and reads their bytes as often as needed, decompressed.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+
+use super::bucket::Bucket;
+use super::progress::Progress;
+
+/// Enough to recognize a format or UTF-16.
+const HEAD_BYTES: u64 = 512;
+
+/// One input file.
+pub(super) struct Source {
+    /// What messages call the file.
+    pub(super) name: String,
+    /// The stored size.
+    pub(super) bytes: u64,
+    place: Place,
+}
+
+enum Place {
+    /// The file is opened for each pass, because a glob may match more files than can be open.
+    Disk(PathBuf),
+    Spool(Extent),
+}
+
+/// A range of an open file.
+#[derive(Clone)]
+pub(super) struct Extent {
+    file: Arc<File>,
+    pub(super) start: u64,
+    pub(super) end: u64,
+}
+
+impl Read for Extent {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let wanted = self.end.saturating_sub(self.start).min(buffer.len() as u64) as usize;
+        self.file.read_exact_at(&mut buffer[..wanted], self.start)?;
+        self.start += wanted as u64;
+        Ok(wanted)
+    }
+}
+
+/// Holds downloads and piped input. Its one temporary file has no name, so it goes away however the process ends.
+#[derive(Default)]
+struct Spool(Option<Arc<File>>);
+
+impl Spool {
+    fn add(&mut self, name: String, write: impl FnOnce(&mut Arc<File>) -> Result<u64>) -> Result<Source> {
+        let file = match &mut self.0 {
+            Some(file) => file,
+            none => none.insert(Arc::new(tempfile::tempfile().context("cannot create a temporary file: check TMPDIR")?)),
+        };
+        let start = file.stream_position()?;
+        let bytes = write(file).with_context(|| format!("cannot copy {name} to {}", std::env::temp_dir().display()))?;
+        Ok(Source { name, bytes, place: Place::Spool(Extent { file: file.clone(), start, end: start + bytes }) })
+    }
+
+    fn add_all(&mut self, name: String, mut reader: impl Read) -> Result<Source> {
+        self.add(name, |file| Ok(io::copy(&mut reader, file)?))
+    }
+}
+
+/// The files in the order of the arguments, and those of one glob by name.
+pub(super) fn find(arguments: &[String], progress: &Progress) -> Result<Vec<Source>> {
+    let (mut sources, mut spool) = (vec![], Spool::default());
+    for argument in arguments {
+        if argument == "-" {
+            sources.push(spool.add_all(argument.clone(), io::stdin())?);
+        } else if let Some((scheme, rest)) = argument.split_once("://") {
+            let (name, pattern) = rest.split_once('/').unwrap_or((rest, ""));
+            let bucket = Bucket::open(scheme, name)?;
+            // The library's messages already contain their causes.
+            let objects = bucket.find(pattern).map_err(|error| anyhow!("cannot read {argument}: {error}"))?;
+            progress.begin("downloading", objects.iter().map(|object| object.size).sum());
+            for object in objects {
+                sources.push(spool.add(format!("{scheme}://{name}/{}", object.location), |file| bucket.download(&object, file, progress))?);
+            }
+        } else {
+            for path in paths(argument)? {
+                sources.push(on_disk(&path, &mut spool).with_context(|| format!("cannot read {}", path.display()))?);
+            }
+        }
+    }
+    let mut names = HashSet::new();
+    for source in &mut sources {
+        ensure!(names.insert(source.name.clone()), "{} is named twice", source.name);
+        // Parquet is read from its end, which a compressed stream does not allow.
+        if source.is_parquet().with_context(|| source.name.clone())? && !head(source.stored()?)?.starts_with(b"PAR1") {
+            *source = spool.add_all(source.name.clone(), source.open(&Progress::hidden())?)?;
+        }
+    }
+    Ok(sources)
+}
+
+fn paths(argument: &str) -> Result<Vec<PathBuf>> {
+    if Path::new(argument).exists() || !argument.contains(['*', '?', '[']) {
+        return Ok(vec![argument.into()]);
+    }
+    let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
+    let matches = glob::glob_with(argument, options).with_context(|| format!("{argument} is neither a file nor a glob"))?;
+    let mut paths = matches.collect::<Result<Vec<_>, _>>()?;
+    paths.retain(|path| !path.is_dir());
+    ensure!(!paths.is_empty(), "no file matches {argument}");
+    Ok(paths)
+}
+
+fn on_disk(path: &Path, spool: &mut Spool) -> Result<Source> {
+    let (name, file) = (path.display().to_string(), File::open(path)?);
+    let metadata = file.metadata()?;
+    ensure!(!metadata.is_dir(), "it is a directory: name its files with a glob, such as '{}'", path.join("*.csv").display());
+    if metadata.is_file() { Ok(Source { name, bytes: metadata.len(), place: Place::Disk(path.into()) }) } else { spool.add_all(name, file) }
+}
+
+fn head(reader: impl Read) -> Result<Vec<u8>> {
+    let mut head = vec![];
+    reader.take(HEAD_BYTES).read_to_end(&mut head).context("the file is damaged or cut short")?;
+    Ok(head)
+}
+
+impl Source {
+    fn file_name(&self) -> &str {
+        self.name.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// The name without directory and extensions.
+    pub(super) fn stem(&self) -> &str {
+        self.file_name().split('.').next().unwrap_or_default()
+    }
+
+    pub(super) fn has_extension(&self, extensions: &[&str]) -> bool {
+        self.file_name().to_lowercase().split('.').skip(1).any(|extension| extensions.contains(&extension))
+    }
+
+    /// Thrift follows the magic bytes, and its control characters tell Parquet from a CSV file whose first column is PAR1.
+    pub(super) fn is_parquet(&self) -> Result<bool> {
+        let head = self.head()?;
+        Ok(head.starts_with(b"PAR1") && head.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()))
+    }
+
+    /// The bytes as they are stored.
+    pub(super) fn stored(&self) -> Result<Extent> {
+        match &self.place {
+            Place::Spool(extent) => Ok(extent.clone()),
+            Place::Disk(path) => {
+                let file = File::open(path)?;
+                ensure!(file.metadata()?.len() == self.bytes, "the file changed during the load");
+                Ok(Extent { file: Arc::new(file), start: 0, end: self.bytes })
+            }
+        }
+    }
+
+    /// The first bytes after decompression.
+    pub(super) fn head(&self) -> Result<Vec<u8>> {
+        head(self.open(&Progress::hidden())?)
+    }
+
+    /// All bytes after decompression.
+    pub(super) fn open(&self, progress: &Progress) -> Result<Box<dyn Read>> {
+        let stored = self.stored()?;
+        let (magic, stored) = (head(stored.clone())?, progress.counting(stored));
+        Ok(match magic[..] {
+            [0x1f, 0x8b, ..] => Box::new(flate2::read::MultiGzDecoder::new(stored)),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Box::new(zstd::Decoder::new(stored)?),
+            [b'B', b'Z', b'h', b'1'..=b'9', ..] => Box::new(bzip2::read::MultiBzDecoder::new(stored)),
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Box::new(liblzma::read::XzDecoder::new_multi_decoder(stored)),
+            [b'P', b'K', 3, 4, ..] => bail!("this is a ZIP archive or a spreadsheet: unpack it, or save it as CSV"),
+            [0xd0, 0xcf, 0x11, 0xe0, ..] => bail!("this is an Excel or other Office file: save it as CSV"),
+            _ => Box::new(stored),
+        })
+    }
+}

@@ -1,0 +1,249 @@
+use std::io::Write;
+use std::sync::Arc;
+
+use anyhow::Result;
+use clap::Parser;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
+
+use super::*;
+
+#[derive(Parser)]
+struct Command {
+    #[command(flatten)]
+    args: LoadArgs,
+}
+
+/// The new table's columns, the rows that COPY gets with `|` between values, and the notes, with ` / ` between all of them.
+fn outcome(files: &[&[u8]], options: &str, table: &[(&str, &str)]) -> String {
+    let directory = tempfile::tempdir().expect("there is a temporary directory");
+    let prefix = format!("{}/", directory.path().display());
+    let run = || -> Result<String> {
+        for (number, bytes) in files.iter().enumerate() {
+            std::fs::write(format!("{prefix}f{number}"), bytes)?;
+        }
+        let args = Command::try_parse_from(["load", &format!("{prefix}*")].into_iter().chain(options.split_whitespace()))?.args;
+        let columns = table.iter().map(|(name, sql_type)| Column::new(name.to_string(), Some(sql_type.to_string())));
+        let (existing, progress) = ((!table.is_empty()).then(|| columns.collect()), Progress::hidden());
+        let plan = Plan::new("t".into(), existing, source::find(&args.files, &progress)?, &args, &progress)?;
+        let mut out = plan.create.clone().unwrap_or_default().replace("CREATE TABLE t (\n    ", "").replace("\n   ", "");
+        out = out.replace("\n)", "\n").replace('"', "");
+        for input in &plan.inputs {
+            if let Some(text) = &input.text {
+                text.read(&input.source, &progress, &mut |row| plan.write_row(input, &row, &mut out))?;
+            }
+        }
+        Ok((out + &plan.notes.join("\n")).trim_end_matches('\n').replace('\t', "|").replace('\n', " / "))
+    };
+    run().unwrap_or_else(|error| format!("{error:#}")).replace(&prefix, "")
+}
+
+/// Each case is a file, options, and the outcome, or its start before `…`.
+fn check<F: AsRef<[u8]>>(table: &[(&str, &str)], cases: &[(F, &str, &str)]) {
+    let mut wrong = vec![];
+    for (file, options, expected) in cases {
+        let found = outcome(&[file.as_ref()], options, table);
+        if !expected.strip_suffix('…').map_or(found == *expected, |start| found.starts_with(start)) {
+            wrong
+                .push(format!("{:.200} {options}\n  expected {expected}\n  found    {found:.300}", String::from_utf8_lossy(file.as_ref())));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn files_as_people_save_them_load_like_the_clean_one() {
+    let files = [
+        "a,b\n1,x\n2,y\n",
+        "\u{feff}A ;B \r\n1;x\r\n2;y",
+        "a\tb\r1\tx\r  \r2\ty\n\n",
+        "a|b|\n1|x|\n2|y|\n",
+        "a,b\n1,x,\n2,y,\n",
+        "a, b\n1, \"x\"\n2, y\n",
+        "sep=:\na:b\n1:x\n2:y\n",
+        "{\"a\":1,\"b\":\"x\"}\n\n{\"b\":\"y\",\"a\":2}",
+    ];
+    check(&[], &files.map(|file| (file, "", "a bigint, b text / 1|x / 2|y")));
+}
+
+#[test]
+fn headers_titles_and_totals() {
+    check(
+        &[],
+        &[
+            ("Report,\n,\na,b\n1,2\n", "", "a bigint, b bigint / 1|2 / f0: line 3 is the header…"),
+            ("Sales, 2024\na;b\n1;2\n", "", "a bigint, b bigint / 1|2 / f0: line 2 is the header…"),
+            ("x,y\na,b\n1,2\n", "--skip 1", "a bigint, b bigint / 1|2"),
+            ("1,x\n2,y\n", "", "column1 bigint, column2 text / 1|x / 2|y / f0: line 1 is read as a row…"),
+            ("Name,Town\nAnn,Rome\n", "", "name text, town text / Ann|Rome"),
+            ("Bob,Oslo\nAnn,Rome\n", "", "f0: line 1 (\"Bob, Oslo\") could be a header or a row…"),
+            ("Bob,Oslo\n", "--header no", "column1 text, column2 text / Bob|Oslo"),
+            ("x,2023,2024\ny,1,2\n", "", "f0: line 1 (\"x, 2023, 2024\") could be a header…"),
+            ("x,2023\ny,1\n", "--header yes", "x text, 2023 bigint / y|1"),
+            (",a,a,A\n1,2,3,4\n", "", "column1 bigint, a bigint, a_3 bigint, A bigint / 1|2|3|4"),
+            ("a,b;c\nd,e;f\n", "", "f0: both ',' and ';' could separate the fields: give --separator"),
+            ("a\n1,5\n2,5\n", "", "f0: line 1 (\"a\") has 1 fields, but most lines have 2…"),
+            ("a,b\nx,1\nTotal,1\n", "", "f0: line 3 (\"Total, 1\") looks like a row of totals…"),
+            ("a,b\nTotal,1\nTotal,2\n", "--totals skip", "a text, b bigint / Total|1"),
+            ("a,b\nTotal,1\n", "--totals keep --primary-key B,a", "a text, b bigint, PRIMARY KEY (b, a) / Total|1"),
+        ],
+    );
+}
+
+#[test]
+fn quotes_and_bad_rows() {
+    check(
+        &[],
+        &[
+            ("a,b\n1,\"x\r\n\"\"\\\"\n2,\"\"\n3,\n4, y\n", "", r#"a bigint, b text / 1|x\r\n"\\ / 2| / 3|\N / 4| y"#),
+            ("a,b\r\n1,\"x\ny\"\r\n\r\n2,y,z\r\n3,x", "", "f0: line 5: expected 2 fields, found 3…"),
+            ("a,b\n1,\"x\n2,y\n", "", "f0: line 2: a quote is not closed…"),
+            ("a,b\n1,\"x\n2,\"y\"\n", "", "f0: line 2: \"y\\\"\" follows a closing quote…"),
+            ("a,b\n1,\"x\n", "--no-quotes", "a bigint, b text / 1|\"x"),
+            ("a,b\n1,2\na,b\n3,4\n", "", "f0: line 3 repeats the header…"),
+            ("a,b\n1,x\0\n", "", "f0: line 2 has a NUL…"),
+            ("", "", "f0: the file is empty"),
+            ("a\n1\n", "--type a=char(1)unique", "error: invalid value…"),
+            ("a\n1\n", "--type b=int", "--type names \"b\"…"),
+            ("a\n1\n", "--type a=int);select(1", "error: invalid value…"),
+        ],
+    );
+}
+
+#[test]
+fn a_column_gets_the_type_of_all_its_values() {
+    let cases = [
+        ("1;-9223372036854775808", "v bigint / 1 / -9223372036854775808"),
+        ("9223372036854775808", "v numeric(38,0) / 9223372036854775808"),
+        ("1,234.50;(3.25);3.25-;−.50", "v numeric(18,2) / 1234.50 / -3.25 / -3.25 / -0.50"),
+        ("1.234;1\u{a0}234,5", "v numeric / 1234 / 1234.5 / column \"v\" is read with a decimal comma"),
+        ("1.5E+03;NaN", "v double precision / 1.5e3 / NaN"),
+        ("1;01234", "v text / 1 / 01234 / column \"v\" is text, because \"01234\" (f0, line 3) looks like a code"),
+        ("+4930123456", "v text / +4930123456 / …"),
+        ("192.168.100.200", "v text / 192.168.100.200 / …"),
+        ("1.2.10", "v text / 1.2.10"),
+        ("1;n/a", "v bigint / 1 / \\N / column \"v\" gets NULL for \"n/a\" (f0, line 3)"),
+        ("DE;NA", "v text / DE / NA"),
+        ("1;2;x", "v text / 1 / 2 / x / column \"v\" is text, because \"x\" (f0, line 4)…"),
+        ("1,234", "column \"v\": \"1,234\" (f0, line 2) is ambiguous: give --decimal-mark point or --decimal-mark comma"),
+        ("1,5;1.5", "column \"v\": \"1,5\" (f0, line 2) and \"1.5\" (f0, line 3) follow different conventions…"),
+        ("1.2.2024;31.01.2024", "v date / 2024-02-01 / 2024-01-31"),
+        ("2024/1/2;3 Feb 2024;March 1st, 2024", "v date / 2024-01-02 / 2024-02-03 / 2024-03-01"),
+        ("1/31/99 12:05 AM;1/2/24", "v timestamp / 1999-01-31 00:05:00 / 2024-01-02"),
+        ("2024-01-02T03:04:05.5+01:00", "v timestamptz / 2024-01-02 03:04:05.500+01:00"),
+        ("2024-01-02 03:04Z;2024-01-02", "column \"v\": \"2024-01-02 03:04Z\" (f0, line 2) has a time zone…"),
+        ("1/2/2024", "column \"v\": \"1/2/2024\" (f0, line 2) is ambiguous: give --date-order dmy or --date-order mdy"),
+        ("2023-02-29", "v text / 2023-02-29"),
+        ("6:30 PM;07:00", "v time / 18:30:00 / 07:00:00"),
+        ("TRUE;false", "v boolean / TRUE / false"),
+        ("123e4567-e89b-12d3-a456-426614174000", "v uuid…"),
+    ];
+    check(&[], &cases.map(|(values, expected)| (format!("v;{values}").replace(';', "\n"), "--separator none --header yes", expected)));
+}
+
+#[test]
+fn options_other_columns_and_late_rows_settle_ambiguities() {
+    check(
+        &[],
+        &[
+            ("a;b\n1.234;1/2/2024\n", "--decimal-mark comma --date-order mdy", "a bigint, b date / 1234|2024-01-02"),
+            ("a;b\n1.234;-1\n", "--type a=text --null -1", "a text, b text / 1.234|\\N"),
+            ("day\n45322\n", "", "day bigint / 45322 / column \"day\" has numbers; if they are a spreadsheet's serial dates…"),
+            ("a\n13/2/2024\n", "--date-order mdy", "column \"a\": \"13/2/2024\" (f0, line 2) does not fit --date-order mdy"),
+            ("a,b,c\n1.234,1/2/2024,13/2/2024\n", "", "a numeric(18,3), b date, c date / 1.234|2024-02-01|2024-02-13"),
+            (&format!("a,b\n{}01,13/2/2024", "1,1/2/2024\n".repeat(10_000)), "", "a text, b date / 1|2024-02-01…"),
+        ],
+    );
+    assert_eq!(outcome(&[b"a,b\n1,1/2/2024", b"B;A\n1/13/2024;0.5"], "", &[]), "a numeric, b date / 1|2024-01-02 / 2024-01-13|0.5");
+}
+
+#[test]
+fn json_lines() {
+    check(
+        &[],
+        &[
+            (r#"{"z":0.12345678901234567890,"a":"1"}"#, "", "z numeric(38,20), a text / 0.12345678901234567890|1 / …"),
+            ("{\"a\":\"x\"}\n{\"a\":[1],\"b\":true}", "", r#"a jsonb, b boolean / "x"|\N / [1]|true"#),
+            (r#"{"a":["x\"",null]}"#, "--type a=text[]", r#"a text[] / {"x\\"",NULL}"#),
+            (r#"{"a":1,"a":2}"#, "", "f0: line 1 has the key \"a\" twice"),
+            ("{\"a\":1}\n{", "", "f0: line 2: an object spans several lines…"),
+            (r#"[{"a":1}]"#, "", "f0: line 1: this is a JSON array…"),
+            (r#"{"a":1}"#, "--header no", "f0: --header does not apply to JSON Lines"),
+        ],
+    );
+}
+
+#[test]
+fn an_existing_table_decides_the_types() {
+    check(
+        &[("id", "integer"), ("unit_price", "numeric(5,1)")],
+        &[
+            ("Unit Price,ID\n1.5,012.0\n", "", "1.5|012"),
+            ("1,2\n", "--header no", "1|2"),
+            ("1,2,3\n", "", "f0: the file has no header, and 3 fields for the table's 2 columns…"),
+            ("id,unit_price\n1,1.25\n", "", "1|1.25 / column \"unit_price\" is numeric(5,1), which rounds…"),
+            ("id\nx\n", "", "line 2, column \"id\": \"x\" is not a number"),
+            ("id,other\n1,2\n", "", "f0: the table has no column for \"other\"…"),
+            ("id\n1\n", "--primary-key id", "the table t exists…"),
+        ],
+    );
+}
+
+fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
+    let mut encoder = flate2::write::GzEncoder::new(vec![], Default::default());
+    encoder.write_all(bytes)?;
+    Ok(encoder.finish()?)
+}
+
+#[test]
+fn encodings_and_compression() -> Result<()> {
+    let (text, expected) = ("a,b\n1,Müller\n", "a bigint, b text / 1|Müller");
+    let mut bzip2 = bzip2::write::BzEncoder::new(vec![], Default::default());
+    bzip2.write_all(text.as_bytes())?;
+    check(
+        &[],
+        &[
+            (format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(), "", expected),
+            (text.encode_utf16().flat_map(u16::to_be_bytes).collect(), "", expected),
+            (b"a,b\n1,M\xfcller\n".to_vec(), "", "a bigint, b text / 1|Müller / f0: read as windows-1252…"),
+            (b"a,b\n1,M\x9fller\n".to_vec(), "--encoding macintosh", expected),
+            ([text.as_bytes(), b"2,\xfc\n"].concat(), "", "f0: line 3 is not UTF-8, but other lines are…"),
+            ([gzip(b"a,b\n")?, gzip("1,Müller".as_bytes())?].concat(), "", expected),
+            (gzip(text.as_bytes())?[..25].to_vec(), "", "f0: the file is damaged or cut short…"),
+            (zstd::encode_all(text.as_bytes(), 1)?, "", expected),
+            (liblzma::encode_all(text.as_bytes(), 1)?, "", expected),
+            (bzip2.finish()?, "", expected),
+            (b"PK\x03\x04".to_vec(), "", "f0: this is a ZIP archive…"),
+        ],
+    );
+    Ok(())
+}
+
+#[test]
+fn parquet_types_come_from_the_footer() -> Result<()> {
+    let file = |fields: &str| -> Result<Vec<u8>> {
+        let schema = parse_message_type(&format!("message m {{ {fields} }}"))?;
+        Ok(SerializedFileWriter::new(vec![], Arc::new(schema), Default::default())?.into_inner()?)
+    };
+    let (narrow, wide, bytes) = (file("required int32 A;")?, file("required int64 a;")?, file("required binary a;")?);
+    check(
+        &[],
+        &[
+            (file("required int64 a (UINT_64); required int64 b (DECIMAL(15,2));")?, "", "a numeric(20,0), b numeric(15,2)"),
+            (file("required binary a (JSON); required int64 b (TIMESTAMP(MICROS,true));")?, "", "a jsonb, b timestamptz"),
+            (
+                file("optional group a (LIST) { repeated group list { optional fixed_len_byte_array(16) element (UUID); } }")?,
+                "",
+                "a uuid[]",
+            ),
+            (file("optional group a { required int32 b; }")?, "", "a jsonb"),
+            (gzip(&narrow)?, "", "a integer"),
+            (narrow[..30].to_vec(), "", "f0: the file is not Parquet, or is damaged or cut short…"),
+            (narrow.clone(), "--skip 1", "f0: --skip does not apply to Parquet"),
+        ],
+    );
+    assert_eq!(outcome(&[&wide, &narrow], "", &[]), "a bigint");
+    assert_eq!(outcome(&[&wide, &bytes], "", &[]), "f1: column \"a\" is bytea here and bigint in an earlier file: give --type");
+    assert_eq!(outcome(&[&wide, &bytes], "--type a=text", &[]), "a text");
+    Ok(())
+}

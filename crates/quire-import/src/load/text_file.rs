@@ -1,0 +1,121 @@
+//! Reads the rows of a CSV, TSV or JSON Lines file.
+
+use anyhow::{Result, bail, ensure};
+use encoding_rs::Encoding;
+
+use super::args::{Format, LoadArgs, Totals};
+use super::delimited::Record;
+use super::layout::Layout;
+use super::lines::Lines;
+use super::progress::Progress;
+use super::source::Source;
+use super::value::{Cell, Row, is_one_of};
+use super::{encoding, json_lines};
+
+const TOTALS: &[&str] = &["total", "totals", "grand total", "sum", "summe", "gesamt", "totale", "totaal", "Итого", "合计", "合計"];
+
+/// How a text file is read.
+pub(super) struct TextFile<'a> {
+    args: &'a LoadArgs,
+    encoding: &'static Encoding,
+    /// JSON Lines has none.
+    layout: Option<Layout>,
+}
+
+impl<'a> TextFile<'a> {
+    pub(super) fn detect(
+        source: &Source,
+        args: &'a LoadArgs,
+        table: &[String],
+        progress: &Progress,
+        notes: &mut Vec<String>,
+    ) -> Result<Self> {
+        let encoding = encoding::detect(source, args.encoding, progress, notes)?;
+        let open = || Ok(Lines::new(source.open(&Progress::hidden())?, encoding));
+        let is_json = match args.format {
+            Some(format) => format == Format::Jsonl,
+            None => source.has_extension(&["json", "jsonl", "ndjson"]) || begins_as_json(open()?.skip(args.skip.unwrap_or(0))?)?,
+        };
+        if is_json && let Some(option) = args.delimited_option() {
+            bail!("{option} does not apply to JSON Lines");
+        }
+        let layout = if is_json { None } else { Some(Layout::detect(&open, args, table, notes)?) };
+        Ok(TextFile { args, encoding, layout })
+    }
+
+    /// The names that are known before any row is read.
+    pub(super) fn names(&self) -> &[String] {
+        self.layout.as_ref().map_or(&[], |layout| &layout.names[..layout.names.len() - usize::from(layout.has_trailing_separator)])
+    }
+
+    /// Programs that write decimal commas do not separate fields by commas too.
+    pub(super) fn implies_decimal_point(&self) -> bool {
+        self.layout.as_ref().is_none_or(|layout| layout.dialect.separator == Some(b','))
+    }
+
+    /// Calls `each` for every row. Returns the number of skipped rows whose fields were all empty.
+    pub(super) fn read(&self, source: &Source, progress: &Progress, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<u64> {
+        let lines = Lines::new(source.open(progress)?, self.encoding);
+        let mut with_nulls = |mut row: Row| {
+            for null in &self.args.null {
+                row.cells.iter_mut().filter(|cell| cell.text().trim() == null).for_each(|cell| *cell = Cell::Null);
+            }
+            each(row)
+        };
+        match &self.layout {
+            Some(layout) => self.read_delimited(lines.skip(layout.skip)?, layout, &mut with_nulls),
+            None => json_lines::read(lines.skip(self.args.skip.unwrap_or(0))?, &mut with_nulls).map(|()| 0),
+        }
+    }
+
+    fn read_delimited(&self, mut lines: Lines, layout: &Layout, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<u64> {
+        let (mut header, mut record, mut empty_rows) = (Record::default(), Record::default(), 0);
+        if layout.has_header {
+            header.read(&mut lines, layout.dialect)?;
+        }
+        // A row that looks like totals waits here until it is known whether it is the last.
+        let mut totals = None;
+        while record.read(&mut lines, layout.dialect)? {
+            if record.is_blank() {
+                empty_rows += u64::from(record.width() == layout.names.len());
+                continue;
+            }
+            if let Some(earlier) = totals.take() {
+                each(row(&earlier, layout)?)?;
+            }
+            let repeats_header = self.args.header.is_none() && record.trimmed().eq(header.trimmed());
+            ensure!(!repeats_header, "line {} repeats the header: remove it, or give --header yes to load it as a row", record.line);
+            let label = record.trimmed().find(|field| !field.is_empty()).unwrap_or_default();
+            if self.args.totals != Some(Totals::Keep) && is_one_of(label.trim_end_matches(':'), TOTALS) {
+                totals = Some(record.clone());
+            } else {
+                each(row(&record, layout)?)?;
+            }
+        }
+        if let (Some(last), None) = (totals, self.args.totals) {
+            bail!("line {} ({}) looks like a row of totals: give --totals skip or --totals keep", last.line, last.excerpt());
+        }
+        Ok(empty_rows)
+    }
+}
+
+fn begins_as_json(mut lines: Lines) -> Result<bool> {
+    while let Some((_, line)) = lines.next_text()? {
+        let start: String = line.chars().filter(|c| !c.is_whitespace()).take(2).collect();
+        if !start.is_empty() {
+            return Ok(["{\"", "{}", "[{", "{", "["].contains(&start.as_str()));
+        }
+    }
+    Ok(false)
+}
+
+fn row<'a>(record: &'a Record, layout: &'a Layout) -> Result<Row<'a>> {
+    let (line, found, width) = (record.line, record.width(), layout.names.len());
+    let fits = found == width || layout.has_trailing_separator && found + 1 == width;
+    ensure!(fits, "line {line}: expected {width} fields, found {found}: {}", record.excerpt());
+    let mut cells: Vec<Cell> = record.cells().collect();
+    if layout.has_trailing_separator && found == width {
+        cells.pop_if(|last| last.text().trim().is_empty());
+    }
+    Ok(Row { line, names: &layout.names[..cells.len()], cells })
+}

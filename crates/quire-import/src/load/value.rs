@@ -1,0 +1,92 @@
+//! The rows and values that the readers of text files give, and what a single value looks like.
+
+use super::dates::{self, DateOrder, Timestamp};
+use super::numbers::{DecimalMark, Number};
+
+/// The server's limit for a table.
+pub(super) const COLUMNS_MAX: usize = 1600;
+/// A message with a value of this length still fits a line or two.
+const EXCERPT_CHARS_MAX: usize = 60;
+
+pub(super) struct Row<'a> {
+    pub(super) line: u64,
+    /// One name for each cell. A position has the same name in all rows of a file, but rows may differ in length.
+    pub(super) names: &'a [String],
+    pub(super) cells: Vec<Cell<'a>>,
+}
+
+#[derive(Clone)]
+pub(super) enum Cell<'a> {
+    Null,
+    /// A field of a delimited file.
+    Field(&'a str),
+    JsonString(String),
+    /// A JSON number, boolean, array or object, as it is written.
+    Json(&'a str),
+}
+
+impl Cell<'_> {
+    pub(super) fn text(&self) -> &str {
+        match self {
+            Cell::Null => "",
+            Cell::Field(text) | Cell::Json(text) => text,
+            Cell::JsonString(text) => text,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Class {
+    Text,
+    Boolean,
+    Number,
+    /// With or without a time of day.
+    Date,
+    Time,
+    Uuid,
+    /// An array or object in JSON Lines.
+    Nested,
+}
+
+impl Class {
+    /// The class of a text under any decimal mark and date order.
+    pub(super) fn of(text: &str) -> Class {
+        if DecimalMark::ALL.iter().any(|mark| Number::parse(text, *mark).is_some()) {
+            Class::Number
+        } else if Timestamp::parse(text).is_some_and(|timestamp| DateOrder::ALL.iter().any(|order| timestamp.date(*order).is_some())) {
+            Class::Date
+        } else {
+            Class::of_other(text)
+        }
+    }
+
+    /// The class of a text that is neither a number nor a date.
+    pub(super) fn of_other(text: &str) -> Class {
+        if dates::time(text).is_some() {
+            Class::Time
+        } else if is_one_of(text, &["true", "false"]) {
+            Class::Boolean
+        } else if text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit()) && text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+            Class::Uuid
+        } else {
+            Class::Text
+        }
+    }
+}
+
+/// Whether a text means NULL in a column of numbers, dates, times, booleans or UUIDs.
+pub(super) fn is_missing(text: &str) -> bool {
+    is_one_of(text, &["", "null", "\\N", "na", "n/a", "#n/a", "none", "-"])
+}
+
+pub(super) fn is_one_of(text: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// The start of a text for a message, quoted, with control characters escaped.
+pub(super) fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
+        Some((end, _)) => format!("{:?}…", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}
