@@ -1,0 +1,234 @@
+//! Applies the source's stream of changes to the target, exactly once.
+//!
+//! A commit in Quire holds whole transactions of the source and the position after them. The stream resumes at that position, and the
+//! source is told of no position that is not committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use indicatif::HumanBytes;
+use pg_walstream::LogicalReplicationMessage as Message;
+use quire_kit::clock::{self, Instant};
+use quire_kit::say;
+use tokio::sync::watch;
+
+use super::apply::{Change, Writer};
+use super::replication::{Event, Position, Receiver, Replication, Sender, malformed};
+use super::session::{Retry, is_transient};
+use super::source::{Source, publications};
+use super::state::{Progress, State};
+use super::{catalog, reconcile};
+
+/// The transactions of this time share a commit, which costs a few statements for each table.
+const GATHER: Duration = Duration::from_millis(100);
+/// Changes beyond this are written to the open transaction, so that memory does not grow with a transaction of the source.
+const BATCH_BYTES_MAX: usize = 32 << 20;
+/// Far below `wal_sender_timeout`, after which the source ends a silent connection.
+const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(500);
+/// How often the position is stored without changes, and the source's catalog is read.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// A large catalog is read less often: the pause is this many times as long as the query.
+const POLL_PAUSE_FACTOR: u32 = 20;
+/// A source that does not answer the poll within this time counts as lost.
+const POLL_MAX: Duration = Duration::from_secs(120);
+/// Rare enough for a log file.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
+
+/// Applies exactly the transactions before `until`, or else follows until another run takes over. Gives the tables that have changed.
+pub(super) async fn follow(source: &Source, state: &mut State, until: Option<Position>) -> Result<BTreeSet<String>> {
+    let position = state.position.expect("the slot exists");
+    let (receiver, sender) = Replication::open(&source.server).await?.start(&state.slot, &publications(&state.slot), position).await?;
+    let followed = state.tables.values().filter_map(|(table, progress)| match *progress {
+        Progress::Copied(copied_at) => Some((table.oid, Relation { writer: Writer::new(table.clone()), copied_at, is_as_copied: false })),
+        Progress::Excluded | Progress::Pending => None,
+    });
+    let (committed, to_acknowledge) = watch::channel(position);
+    let mut follower = Follower {
+        relations: followed.collect(),
+        source,
+        state,
+        committed,
+        received: position,
+        transaction: None,
+        open_since: None,
+        batch_bytes: 0,
+        changed: BTreeSet::new(),
+        unreported_changes: 0,
+        reported: clock::now(),
+    };
+    tokio::select! {
+        result = Box::pin(follower.run(receiver, until)) => result?,
+        never = acknowledge(sender, to_acknowledge) => match never {},
+    }
+    Ok(follower.changed.iter().map(|oid| follower.relations[oid].writer.table.label.clone()).collect())
+}
+
+/// Goes on while a write to the target takes long. When the connection fails, the receiver reports that, with the source's reason.
+async fn acknowledge(mut sender: Sender, committed: watch::Receiver<Position>) -> Infallible {
+    loop {
+        let position = *committed.borrow();
+        if sender.acknowledge(position).await.is_err() {
+            return std::future::pending().await;
+        }
+        clock::sleep(ACKNOWLEDGE_EVERY).await;
+    }
+}
+
+struct Relation {
+    writer: Writer,
+    copied_at: Position,
+    /// The stream's latest description of the table has the columns that were copied.
+    is_as_copied: bool,
+}
+
+struct Follower<'a> {
+    source: &'a Source,
+    state: &'a mut State,
+    /// By their oids on the source.
+    relations: BTreeMap<u32, Relation>,
+    committed: watch::Sender<Position>,
+    /// All transactions before this position have arrived.
+    received: Position,
+    /// The position of the source's transaction that is arriving.
+    transaction: Option<Position>,
+    /// When the target's open transaction began.
+    open_since: Option<Instant>,
+    batch_bytes: usize,
+    changed: BTreeSet<u32>,
+    unreported_changes: u64,
+    reported: Instant,
+}
+
+impl Follower<'_> {
+    async fn run(&mut self, mut receiver: Receiver, until: Option<Position>) -> Result<()> {
+        let mut next_poll = clock::now() + POLL_EVERY;
+        loop {
+            if let Ok(event) = clock::timeout(GATHER, receiver.event()).await {
+                match event.context("cannot receive changes")? {
+                    Event::Message(message) => self.receive(*message).await?,
+                    Event::Keepalive(sent) if self.transaction.is_none() => self.received = self.received.max(sent),
+                    Event::Keepalive(_) => {}
+                }
+            }
+            // Of a transaction that is not before `until`, only the BEGIN has been read here.
+            if until.is_some_and(|until| until <= self.transaction.unwrap_or(self.received)) {
+                self.commit().await?;
+                return self.check_catalog().await;
+            }
+            if self.transaction.is_some() {
+                continue;
+            }
+            if next_poll <= clock::now() {
+                self.commit().await?;
+                if until.is_none() && self.state.is_asked_to_hand_over().await? {
+                    return Ok(());
+                }
+                let began = clock::now();
+                self.check_catalog().await?;
+                next_poll = clock::now() + (clock::since(began) * POLL_PAUSE_FACTOR).clamp(POLL_EVERY, POLL_MAX);
+                self.report().await?;
+            } else if self.open_since.is_some_and(|began| clock::since(began) >= GATHER) {
+                self.commit().await?;
+            }
+        }
+    }
+
+    async fn receive(&mut self, message: Message) -> Result<()> {
+        match message {
+            Message::Begin { final_lsn, .. } => ensure!(self.transaction.replace(Position(final_lsn)).is_none(), malformed("BEGIN twice")),
+            Message::Commit { commit_lsn, end_lsn, .. } => {
+                ensure!(self.transaction.take() == Some(Position(commit_lsn)), malformed("COMMIT without its BEGIN"));
+                self.received = self.received.max(Position(end_lsn));
+            }
+            Message::Relation { relation_id, columns, .. } => {
+                if let Some(relation) = self.relations.get_mut(&relation_id) {
+                    relation.is_as_copied = relation.writer.agrees_with(&columns);
+                }
+            }
+            Message::Insert { relation_id, tuple } => self.change(relation_id, &Change::Insert(tuple)).await?,
+            Message::Update { relation_id, old_tuple, new_tuple, .. } => {
+                self.change(relation_id, &Change::Update { old: old_tuple.map(Box::new), new: new_tuple }).await?;
+            }
+            Message::Delete { relation_id, old_tuple, .. } => self.change(relation_id, &Change::Delete(old_tuple)).await?,
+            Message::Truncate { relation_ids, .. } => {
+                for oid in relation_ids {
+                    self.change(oid, &Change::Truncate).await?;
+                }
+            }
+            Message::Type { .. } | Message::Origin { .. } => {}
+            _ => bail!(malformed("a message that was not asked for")),
+        }
+        Ok(())
+    }
+
+    async fn change(&mut self, oid: u32, change: &Change) -> Result<()> {
+        let transaction = self.transaction.with_context(|| malformed("a change outside a transaction"))?;
+        // The stream still has the earlier changes of a table that has since been excluded, dropped or copied.
+        let Some(relation) = self.relations.get_mut(&oid).filter(|relation| relation.copied_at <= transaction) else { return Ok(()) };
+        if self.open_since.is_none() {
+            self.state.begin().await?;
+            self.open_since = Some(clock::now());
+        }
+        let writer = &mut relation.writer;
+        if !relation.is_as_copied {
+            // The catalog alone would not show a change that has been undone since.
+            self.state.target.run("ROLLBACK").await?;
+            self.state.mark(&writer.table, Progress::Pending).await?;
+            bail!(redefined(&writer.table.label));
+        }
+        self.batch_bytes += writer.add(&self.state.target, change).await.map_err(|error| not_applied(error, writer))?;
+        self.changed.insert(oid);
+        self.unreported_changes += 1;
+        if self.batch_bytes > BATCH_BYTES_MAX {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        for Relation { writer, .. } in self.relations.values_mut() {
+            writer.flush(&self.state.target).await.map_err(|error| not_applied(error, writer))?;
+        }
+        self.batch_bytes = 0;
+        Ok(())
+    }
+
+    /// Without changes it stores the position alone, so that the source can discard the WAL of other tables and databases.
+    async fn commit(&mut self) -> Result<()> {
+        match self.open_since.take() {
+            Some(_) => self.flush().await?,
+            None if self.state.position == Some(self.received) => return Ok(()),
+            None => self.state.begin().await?,
+        }
+        self.state.position = Some(self.received);
+        self.state.commit().await.context("cannot commit the changes in Quire")?;
+        self.committed.send_replace(self.received);
+        Ok(())
+    }
+
+    async fn check_catalog(&self) -> Result<()> {
+        let tables = clock::timeout(POLL_MAX, catalog::tables(&self.source.session)).await.context("the source does not answer")??;
+        reconcile::changed(self.state, &tables).map_or(Ok(()), |label| Err(redefined(label).into()))
+    }
+
+    async fn report(&mut self) -> Result<()> {
+        if self.unreported_changes > 0 && clock::since(self.reported) >= REPORT_EVERY {
+            let end: Position = self.source.session.value::<String>("SELECT pg_current_wal_lsn()::text", &[]).await?.parse()?;
+            say!("applied {} changes; {} of WAL behind", self.unreported_changes, HumanBytes(end.0.saturating_sub(self.received.0)));
+            (self.unreported_changes, self.reported) = (0, clock::now());
+        }
+        Ok(())
+    }
+}
+
+fn redefined(label: &str) -> Retry {
+    Retry(format!("the source has created, altered or dropped {label}"))
+}
+
+fn not_applied(error: anyhow::Error, writer: &Writer) -> anyhow::Error {
+    let label = &writer.table.label;
+    let advice = if is_transient(&error) { String::new() } else { format!(" (--recopy {label} copies the table again)") };
+    error.context(format!("cannot apply the changes of {label}{advice}"))
+}

@@ -1,0 +1,100 @@
+//! What the source's settings and catalog say against a migration, and the report of all findings.
+
+use anyhow::Result;
+use quire_kit::say;
+
+use super::catalog::{Followed, RELATIONS, Table};
+use super::replication::Replication;
+use super::source::Source;
+
+/// Conditions on the source, each with the message for when it holds.
+type Checks = [(&'static str, &'static str)];
+
+const OBSTACLES: &Checks = &[
+    (
+        "current_setting('wal_level') <> 'logical'",
+        "wal_level is not logical: run ALTER SYSTEM SET wal_level = logical and restart the source",
+    ),
+    ("pg_is_in_recovery()", "the source is a standby: use its primary"),
+    (
+        "current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots) < 2",
+        "the source has fewer than two free replication slots: raise max_replication_slots",
+    ),
+    ("NOT has_database_privilege(current_database(), 'CREATE')", "the source's user needs CREATE on the database, for publications"),
+    (
+        "current_setting('synchronous_standby_names') LIKE '%*%'",
+        "synchronous_standby_names has *, so the source could take the migration for a synchronous standby: name the standbys",
+    ),
+];
+
+const UNSUPPORTED: &Checks = &[("EXISTS (SELECT FROM pg_largeobject_metadata)", "the database has large objects")];
+
+const NOTES: &Checks = &[
+    (
+        "(SELECT datcollate !~ '^(C|POSIX)($|[.])' FROM pg_database WHERE datname = current_database())
+         OR EXISTS (SELECT FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation WHERE collname NOT IN ('default', 'C', 'POSIX'))",
+        "the source orders text by the rules of a language, and Quire orders it by its bytes",
+    ),
+    (
+        "EXISTS (SELECT FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase WHERE setdatabase = 0 OR datname = current_database())",
+        "the settings of ALTER DATABASE and ALTER ROLE are not copied: \\drds in psql lists them",
+    ),
+    ("(SELECT datacl IS NOT NULL FROM pg_database WHERE datname = current_database())", "the rights of GRANT … ON DATABASE are not copied"),
+];
+
+pub(super) struct Findings {
+    /// No option goes past these.
+    pub(super) obstacles: Vec<String>,
+    /// `--skip-unsupported` goes on without these.
+    pub(super) unsupported: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+impl Findings {
+    pub(super) async fn of_server(source: &Source) -> Result<Findings> {
+        let mut obstacles = failing(source, OBSTACLES).await?;
+        obstacles.extend(Replication::open(&source.server).await.err().map(|error| format!("{error:#}")));
+        Ok(Findings { obstacles, unsupported: failing(source, UNSUPPORTED).await?, notes: failing(source, NOTES).await? })
+    }
+
+    pub(super) async fn add_tables(&mut self, source: &Source, tables: &[&Table]) -> Result<()> {
+        let query = format!(
+            "SELECT format(message, c.oid::regclass) FROM {RELATIONS}, LATERAL (VALUES
+                (NOT has_table_privilege(c.oid, 'SELECT'), 'the source''s user may not read %s'),
+                (relkind = 'r' AND NOT pg_has_role(relowner, 'USAGE'), 'the source''s user must own %s to publish it'),
+                (row_security_active(c.oid), 'row security hides rows of %s: the source''s user needs BYPASSRLS')
+            ) checks (fails, message) WHERE fails AND (c.oid = ANY ($1) OR relkind = 'S') ORDER BY 1"
+        );
+        let oids: Vec<u32> = tables.iter().map(|table| table.oid).collect();
+        self.obstacles.extend(source.session.values::<String>(&query, &[&oids]).await?);
+        self.notes.extend(tables.iter().copied().filter_map(not_followed));
+        Ok(())
+    }
+
+    pub(super) fn print(&self) {
+        for (heading, lines) in [("Notes", &self.notes), ("Not supported by Quire", &self.unsupported), ("To fix first", &self.obstacles)] {
+            if !lines.is_empty() {
+                say!("{heading}:\n  {}\n", lines.join("\n  "));
+            }
+        }
+    }
+}
+
+pub(super) fn not_followed(table: &Table) -> Option<String> {
+    let text = match table.followed {
+        Followed::All => return None,
+        Followed::Inserts => "has no replica identity: its inserts are followed, but its updates and deletes arrive only with --finish",
+        Followed::Nothing => "is unlogged or has no replica identity: it is copied, but its changes arrive only with --finish",
+    };
+    Some(format!("{} {text}", table.label))
+}
+
+async fn failing(source: &Source, checks: &Checks) -> Result<Vec<String>> {
+    let mut messages = vec![];
+    for (condition, message) in checks {
+        if source.session.value(&format!("SELECT {condition}"), &[]).await? {
+            messages.push(message.to_string());
+        }
+    }
+    Ok(messages)
+}

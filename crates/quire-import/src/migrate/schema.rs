@@ -1,0 +1,134 @@
+//! Creates the source's roles and schema on the target, in one transaction.
+//!
+//! That transaction is also the check of what Quire supports: it tries every statement, and commits only if the findings allow that.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use quire_kit::say;
+use tokio::process::Command;
+
+use super::MigrateArgs;
+use super::catalog::{self, Table};
+use super::preflight::Findings;
+use super::script::{self, Statement};
+use super::session::{Session, list, refusal};
+use super::source::Source;
+use super::state::{self, Progress};
+use crate::connect::quoted;
+
+/// The roles that the database names, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
+const ROLES: &str = "
+    WITH RECURSIVE used (oid) AS (
+        SELECT 10::oid
+        UNION SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
+            WHERE datname = current_database() AND refclassid = 'pg_authid'::regclass
+        UNION SELECT member FROM pg_auth_members JOIN used ON used.oid = roleid)
+    SELECT rolname,
+        concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN rolbypassrls THEN 'BYPASSRLS' END,
+            CASE WHEN NOT rolinherit THEN 'NOINHERIT' END),
+        ARRAY(SELECT pg_get_userbyid(roleid) FROM pg_auth_members WHERE member = r.oid AND roleid IN (TABLE used))
+    FROM pg_roles r WHERE oid IN (TABLE used) AND rolname !~ '^pg_' ORDER BY 1";
+
+/// With `--check` the transaction is rolled back in any case.
+pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs) -> Result<()> {
+    let mut findings = Findings::of_server(source).await?;
+    let tables = catalog::tables(&source.session).await?;
+    for label in args.exclude.iter().chain(&args.recopy) {
+        ensure!(tables.contains_key(label), "the source has no table {label}; write it as schema.table");
+    }
+    for table in tables.values() {
+        let is_taken = target.has_relation(&table.sql_name()).await?;
+        ensure!(!is_taken, "the target already has {}, and no migration is under way: a new one needs an empty database", table.label);
+    }
+    let dump = dump(source, args).await.inspect_err(|_| findings.print())?;
+    let statements = script::split(&dump)?;
+
+    target.run("BEGIN").await?;
+    // The state comes first, so that the source's default privileges do not apply to it.
+    state::create(target, &source.identity().await?, &definitions(&statements)).await?;
+    create_roles(source, target, &mut findings).await?;
+    for statement in statements.iter().filter(|statement| !statement.is_needless() && !statement.enables_replica_trigger()) {
+        attempt(target, statement.sql, &mut findings).await?;
+    }
+    let mut included: Vec<&Table> = vec![];
+    for table in tables.values() {
+        let is_wanted = !args.exclude.contains(&table.label);
+        let is_created = target.has_relation(&table.sql_name()).await?;
+        if is_wanted && !is_created {
+            findings.unsupported.push(format!("the rows of {}, because the table cannot be created", table.label));
+        }
+        included.extend((is_wanted && is_created).then_some(table));
+        state::store(target, table, if is_wanted && is_created { Progress::Pending } else { Progress::Excluded }).await?;
+    }
+    findings.add_tables(source, &included).await?;
+    findings.print();
+
+    let is_accepted = findings.obstacles.is_empty() && (findings.unsupported.is_empty() || args.skip_unsupported);
+    target.run(if is_accepted && !args.check { "COMMIT" } else { "ROLLBACK" }).await?;
+    ensure!(findings.obstacles.is_empty(), "the migration cannot begin; nothing was changed");
+    ensure!(
+        is_accepted,
+        "Quire does not support all of this database; nothing was changed. --skip-unsupported goes on without those objects"
+    );
+    say!("{}; tables to copy: {}", if args.check { "the migration can begin" } else { "created the schema" }, included.len());
+    Ok(())
+}
+
+async fn attempt(target: &Session, sql: &str, findings: &mut Findings) -> Result<()> {
+    target.run("SAVEPOINT attempt").await?;
+    if let Some(reason) = refusal(target.run(sql).await)? {
+        findings.unsupported.push(format!("{}\n      {reason}", script::summary(sql)));
+        target.run("ROLLBACK TO attempt").await?;
+    }
+    target.run("RELEASE attempt").await
+}
+
+/// A role that the target already has stays as it is.
+async fn create_roles(source: &Source, target: &Session, findings: &mut Findings) -> Result<()> {
+    let existing: Vec<String> = target.values("SELECT rolname::text FROM pg_roles", &[]).await?;
+    let (mut created, mut grants) = (vec![], vec![]);
+    for row in source.session.rows(ROLES, &[]).await? {
+        let (name, attributes, groups): (String, String, Vec<String>) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+        if !existing.contains(&name) {
+            attempt(target, &format!("CREATE ROLE {} NOLOGIN {attributes}", quoted(&name)), findings).await?;
+            grants.extend(groups.iter().map(|group| format!("GRANT {} TO {}", quoted(group), quoted(&name))));
+            created.push(name);
+        }
+    }
+    for grant in grants {
+        attempt(target, &grant, findings).await?;
+    }
+    if !created.is_empty() {
+        findings.notes.push(format!("these roles are created without LOGIN and password: {}", list(created)));
+    }
+    Ok(())
+}
+
+async fn dump(source: &Source, args: &MigrateArgs) -> Result<String> {
+    let mut command = Command::new(&args.pg_dump);
+    command.args(["--schema-only", "--no-publications", "--no-subscriptions", "--no-tablespaces", "--no-password", "--encoding=UTF8"]);
+    source.server.direct(&mut command);
+    let options = source.server.config().get_options().unwrap_or_default();
+    command.env("PGOPTIONS", format!("{options} -c standard_conforming_strings=on -c TimeZone=UTC -c lc_monetary=C"));
+    let program = args.pg_dump.display();
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
+    let output =
+        output.map_err(|error| anyhow!("cannot run {program}: {error}; install PostgreSQL's client programs, or use --pg-dump"))?;
+    ensure!(output.status.success(), "{program} has failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    String::from_utf8(output.stdout).context("the output of pg_dump is not UTF-8")
+}
+
+fn definitions<'a>(statements: &[Statement<'a>]) -> Vec<&'a str> {
+    statements.iter().filter(|statement| !statement.is_setting() && !statement.is_needless()).map(|statement| statement.sql).collect()
+}
+
+/// The definitions that the source has lost (-) and gained (+) since its schema was `copied`.
+pub(super) async fn changes(source: &Source, copied: &[String], args: &MigrateArgs) -> Result<Vec<String>> {
+    let dump = dump(source, args).await?;
+    let now: BTreeSet<&str> = definitions(&script::split(&dump)?).into_iter().collect();
+    let then: BTreeSet<&str> = copied.iter().map(String::as_str).collect();
+    let lost = then.difference(&now).map(|sql| format!("- {}", script::summary(sql)));
+    Ok(lost.chain(now.difference(&then).map(|sql| format!("+ {}", script::summary(sql)))).collect())
+}

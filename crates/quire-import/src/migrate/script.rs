@@ -1,0 +1,119 @@
+//! Splits the output of pg_dump into statements.
+//!
+//! pg_dump writes keywords in upper case and quotes each name that has an upper-case letter, so a name is never taken for a keyword.
+
+use anyhow::{Context, Result, ensure};
+
+/// Enough for the kind of a statement and two long names.
+const SUMMARY_CHARS_MAX: usize = 120;
+
+pub(super) struct Statement<'a> {
+    pub(super) sql: &'a str,
+    /// The keywords outside parentheses.
+    keywords: Vec<&'a str>,
+}
+
+impl Statement<'_> {
+    /// Quire publishes no changes, so it needs no replica identity. The session has already turned its timeouts off.
+    pub(super) fn is_needless(&self) -> bool {
+        matches!(self.keywords[..], ["ALTER", "TABLE", "ONLY", "REPLICA", "IDENTITY", ..])
+            || self.is_setting() && self.sql.ends_with("_timeout = 0;")
+    }
+
+    /// Such a trigger would fire for the rows that the migration writes.
+    pub(super) fn enables_replica_trigger(&self) -> bool {
+        matches!(self.keywords[..], ["ALTER", "TABLE", "ENABLE", "ALWAYS" | "REPLICA", "TRIGGER"])
+    }
+
+    pub(super) fn is_setting(&self) -> bool {
+        matches!(self.keywords[..], ["SET", ..])
+    }
+}
+
+/// The beginning of a statement, on one line.
+pub(super) fn summary(sql: &str) -> String {
+    let line = sql.split_whitespace().collect::<Vec<_>>().join(" ");
+    line.char_indices().nth(SUMMARY_CHARS_MAX).map_or_else(|| line.clone(), |(end, _)| format!("{}…", &line[..end]))
+}
+
+/// Leaves out the comments and psql's commands between statements.
+pub(super) fn split(script: &str) -> Result<Vec<Statement<'_>>> {
+    let (mut statements, mut keywords) = (vec![], vec![]);
+    let (mut at, mut start, mut depth) = (0, None, 0_usize);
+    while at < script.len() {
+        let rest = &script[at..];
+        let token =
+            &rest[..token_bytes(rest).with_context(|| format!("a quote in the output of pg_dump has no end: {}", summary(rest)))?];
+        if !token.trim().is_empty() && !token.starts_with("--") && !token.starts_with('\\') {
+            start.get_or_insert(at);
+        }
+        at += token.len();
+        match token {
+            // The body of a function after BEGIN ATOMIC has semicolons, as the actions of a rule have within parentheses.
+            "(" | "ATOMIC" | "CASE" => depth += 1,
+            ")" | "END" => depth = depth.checked_sub(1).with_context(|| format!("the output of pg_dump has an unmatched {token}"))?,
+            _ if depth > 0 => {}
+            ";" => {
+                statements.extend(start.take().map(|start| Statement { sql: &script[start..at], keywords: std::mem::take(&mut keywords) }))
+            }
+            _ if token.bytes().all(|byte| byte.is_ascii_uppercase()) => keywords.push(token),
+            _ => {}
+        }
+    }
+    ensure!(start.is_none(), "the output of pg_dump ends within a statement");
+    Ok(statements)
+}
+
+/// The length of the first token, or `None` for a quote without an end. A doubled quote makes two tokens, which splits alike.
+fn token_bytes(text: &str) -> Option<usize> {
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii();
+    let enclosed = |quote: &str| Some(text[quote.len()..].find(quote)? + 2 * quote.len());
+    match text.as_bytes() {
+        [b'-', b'-', ..] | [b'\\', ..] => Some(text.find('\n').unwrap_or(text.len())),
+        // pg_dump doubles quotes in E'…' too.
+        [b'\'' | b'"', ..] => enclosed(&text[..1]),
+        [b'$', ..] => match text[1..].trim_start_matches(is_word).strip_prefix('$') {
+            Some(body) => enclosed(&text[..text.len() - body.len()]),
+            None => Some(1),
+        },
+        _ => Some(text.find(|c| !is_word(c) && c != '$').unwrap_or(text.len()).max(1)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_semicolon_outside_everything_ends_a_statement() -> Result<()> {
+        let statements = [
+            "COMMENT ON TABLE \"a;\"\"é\" IS 'it''s;\n\\x -- \\';",
+            "CREATE FUNCTION f() AS $_$ $$; ' $1 $_$;",
+            "CREATE FUNCTION g(atomic int) BEGIN ATOMIC SELECT CASE WHEN $1 THEN 1 END AS \"END\"; SELECT 2; END;",
+            "CREATE RULE r AS ON INSERT TO t DO (NOTIFY a; NOTIFY b);",
+        ];
+        let script = format!("\\restrict key\n{}\n\\unrestrict key", statements.join("\n-- Name: it's; Type: x\n"));
+        assert_eq!(split(&script)?.iter().map(|statement| statement.sql).collect::<Vec<_>>(), statements);
+        Ok(())
+    }
+
+    #[test]
+    fn a_script_that_is_cut_off_is_refused() {
+        for script in ["SELECT 1", "SELECT ';", "SELECT $a$;$b$;", "SELECT (;", "SELECT );", "$"] {
+            assert!(split(script).is_err(), "{script}");
+        }
+    }
+
+    #[test]
+    fn names_are_not_taken_for_keywords() -> Result<()> {
+        for (sql, expected) in [
+            ("ALTER TABLE ONLY s.t REPLICA IDENTITY USING INDEX i;", (true, false)),
+            ("ALTER TABLE s.\"T\" ENABLE ALWAYS TRIGGER t;", (false, true)),
+            ("ALTER TABLE ONLY replica.identity ADD CONSTRAINT \" REPLICA IDENTITY \" UNIQUE (a);", (false, false)),
+        ] {
+            let statement = &split(sql)?[0];
+            assert_eq!((statement.is_needless(), statement.enables_replica_trigger()), expected, "{sql}");
+        }
+        Ok(())
+    }
+}

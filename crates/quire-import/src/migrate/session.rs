@@ -1,0 +1,115 @@
+//! SQL sessions that write values alike on both servers, and the errors after which a new session helps.
+
+use anyhow::{Context, Result, ensure};
+use quire_kit::clock::TimedOut;
+use tokio_postgres::types::{FromSqlOwned, ToSql};
+use tokio_postgres::{Client, Row};
+
+use crate::connect::{Server, ServerError, explained};
+
+/// Values travel and are compared as text, so no setting of a role or database may change that text. With `row_security` off, a policy
+/// causes an error instead of hiding rows. Older servers lack the last two settings.
+pub(super) const SETTINGS: &str = "
+    SET search_path = ''; SET DateStyle = 'ISO, MDY'; SET IntervalStyle = postgres; SET TimeZone = 'UTC'; SET extra_float_digits = 3;
+    SET bytea_output = hex; SET lc_monetary = 'C'; SET standard_conforming_strings = on; SET row_security = off;
+    SET default_transaction_isolation = 'read committed'; SET default_transaction_read_only = off;
+    SET statement_timeout = 0; SET lock_timeout = 0; SET idle_in_transaction_session_timeout = 0;
+    SELECT set_config('idle_session_timeout', '0', false) WHERE current_setting('idle_session_timeout', true) <> '0';
+    SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) <> '0'";
+
+type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
+
+/// A connection whose errors carry the server's message.
+pub(super) struct Session {
+    pub(super) client: Client,
+}
+
+impl Session {
+    pub(super) async fn open(server: &Server) -> Result<Session> {
+        let session = Session { client: server.connect().await? };
+        session.run(SETTINGS).await.with_context(|| format!("cannot set up a session on {server}"))?;
+        Ok(session)
+    }
+
+    /// In this session neither triggers nor foreign keys act: the source has sent their effects as changes of their own.
+    pub(super) async fn open_target(server: &Server) -> Result<Session> {
+        let session = Session::open(server).await?;
+        ensure!(session.is_quire().await?, "TO_URL must name a Quire database, and {server} is none");
+        session.run("SET session_replication_role = replica").await.context("TO_URL must name a superuser")?;
+        Ok(session)
+    }
+
+    pub(super) async fn is_quire(&self) -> Result<bool> {
+        self.value("SELECT version() LIKE '%(Quire %'", &[]).await
+    }
+
+    pub(super) async fn has_relation(&self, sql_name: &str) -> Result<bool> {
+        self.value("SELECT to_regclass($1::text) IS NOT NULL", &[&sql_name]).await
+    }
+
+    pub(super) async fn run(&self, statements: &str) -> Result<()> {
+        self.client.batch_execute(statements).await.map_err(explained)
+    }
+
+    pub(super) async fn execute(&self, statement: &str, parameters: Parameters<'_>) -> Result<u64> {
+        self.client.execute(statement, parameters).await.map_err(explained)
+    }
+
+    pub(super) async fn rows(&self, query: &str, parameters: Parameters<'_>) -> Result<Vec<Row>> {
+        self.client.query(query, parameters).await.map_err(explained)
+    }
+
+    pub(super) async fn row(&self, query: &str, parameters: Parameters<'_>) -> Result<Row> {
+        self.client.query_one(query, parameters).await.map_err(explained)
+    }
+
+    pub(super) async fn values<T: FromSqlOwned>(&self, query: &str, parameters: Parameters<'_>) -> Result<Vec<T>> {
+        self.rows(query, parameters).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    }
+
+    pub(super) async fn value<T: FromSqlOwned>(&self, query: &str, parameters: Parameters<'_>) -> Result<T> {
+        Ok(self.row(query, parameters).await?.try_get(0)?)
+    }
+}
+
+/// A string constant, for sessions with [`SETTINGS`].
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+pub(super) fn list(items: impl IntoIterator<Item = String>) -> String {
+    items.into_iter().collect::<Vec<_>>().join(", ")
+}
+
+/// A reason to begin again from the stored state.
+#[derive(Debug)]
+pub(super) struct Retry(pub(super) String);
+
+impl std::fmt::Display for Retry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Retry {}
+
+pub(super) fn is_transient(error: &anyhow::Error) -> bool {
+    // Lost connections, conflicts, too many connections, a slot that a dead run holds, shutdowns, unreachable storage, old snapshots.
+    const CODES: [&str; 7] = ["0800", "40", "53300", "55006", "57P0", "58030", "72000"];
+    error.chain().any(|cause| {
+        cause.is::<Retry>()
+            || cause.is::<TimedOut>()
+            || cause.is::<std::io::Error>()
+            || cause.downcast_ref::<tokio_postgres::Error>().is_some_and(tokio_postgres::Error::is_closed)
+            || cause.downcast_ref::<ServerError>().is_some_and(|sent| CODES.iter().any(|code| sent.code.code().starts_with(code)))
+    })
+}
+
+/// Gives the server's reason if it has refused a statement for good. Any other failure stays an error.
+pub(super) fn refusal(result: Result<()>) -> Result<Option<String>> {
+    match result {
+        Ok(()) => Ok(None),
+        Err(error) if is_transient(&error) => Err(error),
+        Err(error) => Ok(Some(error.downcast::<ServerError>()?.message)),
+    }
+}

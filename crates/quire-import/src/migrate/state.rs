@@ -1,0 +1,209 @@
+//! The progress of a migration, which the target keeps in the schema `quire_migrate`, and the locks that admit one run at a time.
+//!
+//! A failover can lose an advisory lock. So each run also writes its own number into the state, and each of its commits checks that number.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use quire_kit::{clock, note, random};
+
+use super::catalog::Table;
+use super::replication::Position;
+use super::session::{Retry, Session};
+
+const SCHEMA: &str = "
+    CREATE SCHEMA quire_migrate;
+    CREATE TABLE quire_migrate.state (
+        slot text PRIMARY KEY, source text NOT NULL, target oid NOT NULL, phase text NOT NULL, run bigint, lsn text);
+    CREATE TABLE quire_migrate.tables (name text PRIMARY KEY, definition text NOT NULL, excluded boolean NOT NULL, copied_at text);
+    CREATE TABLE quire_migrate.statements (statement text NOT NULL)";
+const DATABASE_OID: &str = "SELECT oid FROM pg_database WHERE datname = current_database()";
+
+/// The advisory lock of the run that works.
+const RUN_LOCK: i64 = i64::from_be_bytes(*b"quiremig");
+/// The advisory lock of a run that asks the follower to end.
+const TAKE_OVER_LOCK: i64 = RUN_LOCK + 1;
+/// The session of a killed run may need a moment to end.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
+const LOCK_POLL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Phase {
+    Copying,
+    Following,
+    /// The tables were found equal. Only the cleanup is left, as after `Aborted`.
+    Finished,
+    Aborted,
+}
+
+impl Phase {
+    const ALL: [Phase; 4] = [Phase::Copying, Phase::Following, Phase::Finished, Phase::Aborted];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Phase::Copying => "copying",
+            Phase::Following => "following",
+            Phase::Finished => "finished",
+            Phase::Aborted => "aborted",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Progress {
+    Excluded,
+    Pending,
+    /// The copy contains the transactions before this position, so their changes of the table are skipped.
+    Copied(Position),
+}
+
+/// Mirrors what is stored. After an error it may be ahead of that, and must be read again.
+pub(super) struct State {
+    pub(super) target: Session,
+    /// Needs no quotes in SQL. The names of the publications begin with it.
+    pub(super) slot: String,
+    pub(super) phase: Phase,
+    /// All transactions before this position are applied. There is none until the slot exists.
+    pub(super) position: Option<Position>,
+    pub(super) tables: BTreeMap<String, (Table, Progress)>,
+    run: i64,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Claim {
+    Follow,
+    /// A run that follows ends in favour of this one.
+    TakeOver,
+}
+
+pub(super) async fn lock(target: &Session, claim: Claim) -> Result<()> {
+    let first = if claim == Claim::TakeOver { TAKE_OVER_LOCK } else { RUN_LOCK };
+    ensure!(try_lock(target, first).await?, Retry("another quire migrate is running for this database".into()));
+    if claim == Claim::TakeOver && !try_lock(target, RUN_LOCK).await? {
+        note!("waiting for another quire migrate, which hands over when it has copied the tables and committed its changes");
+        target.execute("SELECT pg_advisory_lock($1::bigint)", &[&RUN_LOCK]).await?;
+    }
+    Ok(())
+}
+
+async fn try_lock(target: &Session, key: i64) -> Result<bool> {
+    let began = clock::now();
+    while clock::since(began) < LOCK_WAIT_MAX {
+        if target.value("SELECT pg_try_advisory_lock($1::bigint)", &[&key]).await? {
+            return Ok(true);
+        }
+        clock::sleep(LOCK_POLL).await;
+    }
+    Ok(false)
+}
+
+pub(super) async fn exists(target: &Session) -> Result<bool> {
+    target.has_relation("quire_migrate.state").await
+}
+
+/// Works in the caller's transaction. The slot's name is stored before the slot is created, so that no run leaves an unknown slot behind.
+pub(super) async fn create(target: &Session, source_identity: &str, statements: &[&str]) -> Result<()> {
+    target.run(SCHEMA).await?;
+    let slot = format!("quire_migrate_{:016x}", random::u64());
+    let database: u32 = target.value(DATABASE_OID, &[]).await?;
+    let insert = "INSERT INTO quire_migrate.state (slot, source, target, phase) VALUES ($1, $2, $3, $4)";
+    target.execute(insert, &[&slot, &source_identity, &database, &Phase::Copying.name()]).await?;
+    target.execute("INSERT INTO quire_migrate.statements SELECT unnest($1::text[])", &[&statements]).await?;
+    Ok(())
+}
+
+/// Works in the caller's transaction.
+pub(super) async fn store(target: &Session, table: &Table, progress: Progress) -> Result<()> {
+    let copied_at = if let Progress::Copied(position) = progress { Some(position.to_string()) } else { None };
+    target.execute("DELETE FROM quire_migrate.tables WHERE name = $1", &[&table.label]).await?;
+    let insert = "INSERT INTO quire_migrate.tables VALUES ($1, $2, $3, $4)";
+    target.execute(insert, &[&table.label, &serde_json::to_string(table)?, &(progress == Progress::Excluded), &copied_at]).await?;
+    Ok(())
+}
+
+impl State {
+    /// Reads the state. No earlier run can commit after this.
+    pub(super) async fn take(target: Session, source_identity: &str) -> Result<State> {
+        let run = random::u64().cast_signed();
+        let row = target.row("UPDATE quire_migrate.state SET run = $1 RETURNING slot, source, target, phase, lsn", &[&run]).await?;
+        let slot: String = row.try_get("slot")?;
+        ensure!(slot.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'), "quire_migrate.state has an invalid slot name");
+        ensure!(row.try_get::<_, &str>("source")? == source_identity, "the migration into this database began with another source");
+        ensure!(
+            row.try_get::<_, u32>("target")? == target.value::<u32>(DATABASE_OID, &[]).await?,
+            "this database is a branch or copy of a migration's target, and must not use the slot of that migration"
+        );
+        let phase: &str = row.try_get("phase")?;
+        let phase = Phase::ALL.into_iter().find(|known| known.name() == phase).context("quire_migrate.state has an unknown phase")?;
+        let position = row.try_get::<_, Option<&str>>("lsn")?.map(str::parse).transpose()?;
+        let mut tables = BTreeMap::new();
+        for row in target.rows("SELECT definition, excluded, copied_at FROM quire_migrate.tables", &[]).await? {
+            let table: Table = serde_json::from_str(row.try_get(0)?).context("quire_migrate.tables has an invalid definition")?;
+            let progress = match (row.try_get(1)?, row.try_get::<_, Option<&str>>(2)?) {
+                (true, _) => Progress::Excluded,
+                (false, None) => Progress::Pending,
+                (false, Some(position)) => Progress::Copied(position.parse()?),
+            };
+            tables.insert(table.label.clone(), (table, progress));
+        }
+        Ok(State { target, slot, phase, position, tables, run })
+    }
+
+    /// Only the end of one of the source's transactions has to satisfy a deferrable constraint.
+    pub(super) async fn begin(&self) -> Result<()> {
+        self.target.run("BEGIN; SET CONSTRAINTS ALL DEFERRED").await
+    }
+
+    /// Commits the open transaction together with the phase and the position.
+    pub(super) async fn commit(&self) -> Result<()> {
+        let update = "UPDATE quire_migrate.state SET phase = $1, lsn = $2 WHERE slot = $3 AND run = $4";
+        let position = self.position.map(|position| position.to_string());
+        let updated = self.target.execute(update, &[&self.phase.name(), &position, &self.slot, &self.run]).await?;
+        ensure!(updated == 1, "another quire migrate has taken over");
+        self.target.run("COMMIT").await
+    }
+
+    /// Commits the open transaction together with a table's progress.
+    pub(super) async fn commit_table(&mut self, table: &Table, progress: Progress) -> Result<()> {
+        store(&self.target, table, progress).await?;
+        self.tables.insert(table.label.clone(), (table.clone(), progress));
+        self.commit().await
+    }
+
+    pub(super) async fn mark(&mut self, table: &Table, progress: Progress) -> Result<()> {
+        self.begin().await?;
+        self.commit_table(table, progress).await
+    }
+
+    pub(super) async fn forget(&mut self, label: &str) -> Result<()> {
+        self.begin().await?;
+        self.target.execute("DELETE FROM quire_migrate.tables WHERE name = $1", &[&label]).await?;
+        self.tables.remove(label);
+        self.commit().await
+    }
+
+    pub(super) async fn enter(&mut self, phase: Phase) -> Result<()> {
+        self.begin().await?;
+        self.phase = phase;
+        self.commit().await
+    }
+
+    pub(super) fn tables_where(&self, is_wanted: impl Fn(Progress) -> bool) -> Vec<Table> {
+        self.tables.values().filter(|(_, progress)| is_wanted(*progress)).map(|(table, _)| table.clone()).collect()
+    }
+
+    /// The source's schema when the migration began.
+    pub(super) async fn statements(&self) -> Result<Vec<String>> {
+        self.target.values("SELECT statement FROM quire_migrate.statements", &[]).await
+    }
+
+    /// Must be called outside a transaction.
+    pub(super) async fn is_asked_to_hand_over(&self) -> Result<bool> {
+        self.target.value("SELECT NOT pg_try_advisory_xact_lock($1::bigint)", &[&TAKE_OVER_LOCK]).await
+    }
+
+    pub(super) async fn remove(&self) -> Result<()> {
+        self.target.run("DROP SCHEMA quire_migrate CASCADE").await
+    }
+}

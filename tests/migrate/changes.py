@@ -1,0 +1,103 @@
+"""All kinds of tables and changes arrive, and a change of the schema is named."""
+
+import pathlib
+
+from .stage import LARGE, Stage, expect
+
+HERE = pathlib.Path(__file__).parent
+NOT_FOLLOWED = ("no_key", "not_logged", "no_identity", "deferred_key")
+# Each would change or lose values if the command's sessions kept it.
+SETTINGS = ("DateStyle = 'SQL, DMY'", "IntervalStyle = sql_standard", "extra_float_digits = -3", "TimeZone = 'Asia/Tokyo'")
+# The large transaction has 1 GB by default.
+GROWTH_KB_MAX = 200_000
+
+
+def kinds(stage: Stage) -> None:
+    source, target = stage.source, stage.target
+    source.run(LARGE + (HERE / "kinds.sql").read_text())
+    source.run(";".join(f"ALTER DATABASE kinds SET {setting}" for setting in SETTINGS))
+    run = stage.follow().says("public.no_key has no replica identity").says("public.not_logged is unlogged")
+    stage.expect_equal()
+    expect(target.values("TABLE a_second"), [3], "a materialized view after the copy")
+    for changes in (HERE / "changes.sql").read_text().split("\n\n"):
+        source.run(changes)
+        stage.catch_up(run)
+        stage.expect_equal(*NOT_FOLLOWED)
+    expect("trying again" in run.said(), False, "a retry without a fault")
+    stage.finish()
+    stage.expect_equal()
+    expect(target.values("TABLE a_second"), [6], "a materialized view in the end")
+    for query in (
+        "INSERT INTO computed DEFAULT VALUES RETURNING ARRAY[id, n, twice]",
+        "SELECT nextval('unused')",
+        "SELECT tgenabled::text FROM pg_trigger WHERE NOT tgisinternal ORDER BY tgname",
+    ):
+        expect(target.values(query), source.values(query), query)
+    with target.connect() as connection:
+        connection.execute("SET ROLE clerk")
+        expect(connection.execute("TABLE guarded").fetchall(), [("clerk",)], "the rows that a policy shows")
+
+
+def large(stage: Stage) -> None:
+    """One transaction inserts many rows and then changes them, and the command's memory stays bounded."""
+    rows = stage.args.rows
+    stage.source.run("""
+        CREATE TABLE big (id int PRIMARY KEY, t text);
+        CREATE TABLE ranked (a int, b int, rank int UNIQUE DEFERRABLE, PRIMARY KEY (a, b));
+        INSERT INTO ranked SELECT n / 10, n % 10, n FROM generate_series(1, 2000) n;
+        CREATE FUNCTION unchanged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TRIGGER unchanged BEFORE INSERT ON big FOR EACH ROW EXECUTE FUNCTION unchanged()
+    """)
+    run = stage.follow()
+    before = peak_kb(run.pid)
+    stage.source.run(f"""
+        SET CONSTRAINTS ALL DEFERRED;
+        UPDATE ranked SET rank = 2 WHERE rank = 1;
+        INSERT INTO big SELECT n, repeat(md5(n::text), 32) FROM generate_series(1, {rows}) n;
+        UPDATE big SET t = upper(t);
+        DELETE FROM big WHERE id % 10 = 0;
+        UPDATE ranked SET rank = -10 * a - b
+    """)
+    stage.catch_up(run)
+    growth = peak_kb(run.pid) - before
+    expect(growth < GROWTH_KB_MAX, True, f"the memory is bounded, having grown by {growth} kB")
+    stage.expect_equal()
+    stage.finish("--recopy", "public.big")
+    print(f"large: the memory has grown by {growth // 1000} MB")
+
+
+def peak_kb(pid: int) -> int:
+    return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0])
+
+
+def schema_changes(stage: Stage) -> None:
+    source, target = stage.source, stage.target
+    source.run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
+    write = "UPDATE t SET n = n + 1 WHERE id = 1"
+    run = stage.follow()
+    for change, named in [
+        ("ALTER TABLE t ADD r float8 DEFAULT random()", "public.t: the column r double precision is missing"),
+        ("ALTER TABLE t ALTER n TYPE bigint", "public.t: the column n is bigint"),
+        ("CREATE TABLE fresh (id int PRIMARY KEY)", "public.fresh: the table is missing"),
+        ("DROP TABLE fresh", "public.fresh: the table was dropped"),
+    ]:
+        source.run(f"{write}; {change}; {write}")
+        run.ends(1, named)
+        target.run(change)
+        run = stage.follow()
+        source.run(f"{write}; INSERT INTO fresh VALUES (1)" if "CREATE" in change else write)
+        stage.catch_up(run)
+        stage.expect_equal()
+
+    # A change that is undone at once shows only in the stream.
+    source.run(f"ALTER TABLE t ADD brief int; {write}; ALTER TABLE t DROP brief")
+    stage.catch_up(run)
+    stage.expect_equal()
+
+    # The source can update a table that has lost its key, although another change stops the run.
+    source.run("ALTER TABLE t DROP CONSTRAINT t_pkey; CREATE TABLE scratch (n int); CREATE INDEX later ON t (n)")
+    run.ends(1, "public.scratch")
+    source.run(write)
+    stage.migrate("--finish", "--exclude", "public.scratch").ends(1, "+ CREATE INDEX later", "--ignore-schema-changes")
+    stage.finish("--ignore-schema-changes")
+    stage.expect_equal("scratch")

@@ -1,0 +1,42 @@
+-- Changes of kinds.sql. A blank line ends a round, after which the tables are compared.
+UPDATE typed SET id = id + 10;
+DELETE FROM full_without_key WHERE ctid IN (SELECT min(ctid) FROM full_without_key GROUP BY id);
+UPDATE wide_key SET f = 1 WHERE copy < 3;
+UPDATE toasted SET n = 1 WHERE id = 1;
+UPDATE toasted SET other = NULL WHERE id = 1;
+UPDATE toasted SET id = 20 WHERE id = 2;
+UPDATE toasted SET id = 2 WHERE id = 3;
+UPDATE toasted SET id = 3 WHERE id = 20;
+DELETE FROM toasted WHERE id = 4;
+INSERT INTO toasted VALUES (4, 0, large(40), large(41));
+UPDATE toasted SET n = 4 WHERE id = 4;
+UPDATE toasted_full SET n = 1 WHERE id < 3;
+UPDATE toasted_key SET n = 1;
+UPDATE by_index SET id = -id, n = 1;
+UPDATE by_index SET code = 'z' WHERE code = 'a';
+UPDATE full_with_key SET rank = 3 - rank;
+UPDATE no_key SET id = -id;
+UPDATE not_logged SET id = -id;
+DELETE FROM no_identity WHERE id < 3;
+INSERT INTO no_identity VALUES (1);
+UPDATE deferred_key SET id = id + 1;
+INSERT INTO computed DEFAULT VALUES;
+UPDATE computed SET id = DEFAULT, n = 50 WHERE id = 1;
+UPDATE parted SET id = 12 WHERE id = 1;
+DELETE FROM ONLY base WHERE id = 1;
+UPDATE derived SET t = t;
+UPDATE parent SET n = 1 WHERE id = 1;
+DELETE FROM parent WHERE id = 2;
+INSERT INTO guarded VALUES ('third');
+INSERT INTO "Odd; 'schema'"."a"".b\" VALUES (DEFAULT, '\.'), (DEFAULT, '');
+
+UPDATE full_without_key SET n = 1.5 WHERE id = 1;
+DELETE FROM wide_key WHERE copy = 1;
+UPDATE typed SET ta = ARRAY[large(1)];
+UPDATE toasted SET n = n + 1;
+INSERT INTO parent VALUES (3);
+TRUNCATE parent, parted, ONLY base, audit CASCADE;
+INSERT INTO parent VALUES (1), (5);
+DELETE FROM "Odd; 'schema'"."a"".b\" WHERE "select" = 2;
+
+UPDATE typed SET id = -id;

@@ -1,0 +1,129 @@
+"""Each change arrives exactly once, although the command is killed or loses its servers."""
+
+import contextlib
+import random
+import time
+from collections.abc import Iterator
+
+from .stage import LARGE, SLOTS, Database, Run, Stage, expect
+
+DOCUMENTS = """
+    CREATE TABLE document (id int PRIMARY KEY, version int, body text);
+    INSERT INTO document SELECT n, 0, large(n) FROM generate_series(1, 50) n
+"""
+# The large value stays unchanged, and half of the updates change the key.
+EDIT = """\\set id random(1, 50)
+\\set sign 2 * random(0, 1) - 1
+UPDATE document SET version = version + 1, id = id * (:sign) WHERE abs(id) = :id;
+"""
+# The first runs are killed within so many seconds after they have said this.
+EARLY_KILLS = [("", 0.3), ("created the schema", 0.05), ("copied public.document", 0.3)]
+OTHER_SESSIONS = "pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+
+
+def kills(stage: Stage) -> None:
+    """pgbench runs throughout. Its history has no key, so a change that came twice would show."""
+    args, pgbench, rng = stage.args, stage.postgres.bin / "pgbench", random.Random(stage.args.seed)
+    stage.start(pgbench, "-iq", "-s", args.scale, "--foreign-keys", stage.source.url).ends(0)
+    stage.source.run(LARGE + DOCUMENTS)
+    (script := args.work / "edit.sql").write_text(EDIT)
+    scripts = ["-b", "tpcb-like@4", "-f", f"{script}@1"]
+    load = stage.start(pgbench, "-n", "-c", 4, "-T", 86400, "-R", args.rate, *scripts, stage.source.url)
+    said = ""
+    for number in range(args.kills):
+        text, seconds = EARLY_KILLS[number] if number < len(EARLY_KILLS) else ("following changes", args.pause)
+        run = stage.migrate()
+        # An earlier run may have done that step already.
+        says_or_follows(run, text)
+        time.sleep(rng.uniform(0, seconds))
+        run.kill()
+        said += run.said()
+    run = stage.follow()
+    load.kill()
+    expect("error" in load.said(), False, f"{load.last_words()}\npgbench has failed")
+    run.until("the end of pgbench", lambda: not stage.source.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND application_name = 'pgbench'"))
+    stage.catch_up(run)
+    stage.expect_equal()
+    expect((said + run.said()).count("copied public.pgbench_history") <= 1, True, "the history was copied once")
+    counts = stage.target.values("SELECT count(*) FROM pgbench_history UNION ALL SELECT sum(version) FROM document")
+    expect(all(counts), True, "both scripts have run")
+    stage.finish()
+    print(f"kills: {args.kills} kills during {sum(counts)} transactions")
+
+
+def says_or_follows(run: Run, text: str) -> None:
+    run.until(text, lambda: text in run.said() or "following changes" in run.said())
+
+
+@contextlib.contextmanager
+def holding(database: Database, statement: str) -> Iterator[None]:
+    with database.connect() as connection, connection.transaction():
+        connection.execute(statement)
+        yield
+
+
+def kill_at_lock(run: Run, database: Database) -> None:
+    run.until("a lock", lambda: database.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND wait_event_type = 'Lock'"))
+    run.kill()
+
+
+def steps(stage: Stage) -> None:
+    """A lock holds the command within each of its steps, and it is killed there."""
+    source, target = stage.source, stage.target
+    write = "INSERT INTO a VALUES (1); INSERT INTO b VALUES (1)"
+    source.run(f"CREATE TABLE a (n int); CREATE TABLE b (n int); {write}")
+    lock = "SELECT pg_advisory_xact_lock(1);"
+    (pg_dump := stage.args.work / "locking_pg_dump").touch(0o700)
+    pg_dump.write_text(f'#!/bin/sh\n"{stage.postgres.bin}/pg_dump" "$@" && echo "{lock}"\n')
+    with holding(target, lock):  # within the transaction of the schema
+        kill_at_lock(stage.start(stage.args.quire, "migrate", source.url, target.url, "--pg-dump", pg_dump), target)
+    stage.expect_nothing_left()
+    for database, statement in [
+        (source, "LOCK b"),  # pg_dump
+        (source, "LOCK b IN SHARE MODE"),  # between the publication of two tables
+        (source, write),  # the creation of the slot
+        (target, "LOCK b IN SHARE MODE"),  # between the copies of two tables
+        (source, write),  # the snapshot for the second table
+        (target, "LOCK quire_migrate.tables IN SHARE MODE"),  # after the rows of a copy, before its commit
+    ]:
+        with holding(database, statement):
+            kill_at_lock(stage.migrate(), database)
+        source.run(write)
+    run = stage.follow()
+    expect(["copied public.a" in run.said(), "copied public.b" in run.said()], [False, True], "which tables are copied")
+    stage.catch_up(run)
+    with holding(target, "LOCK b IN SHARE MODE"):  # within a transaction of changes
+        source.run(write)
+        kill_at_lock(run, target)
+    expect(target.contents("a"), target.contents("b"), "a transaction arrives whole")
+    stage.catch_up(run := stage.follow())
+    stage.expect_equal()
+    run.kill()
+    with holding(target, "LOCK quire_migrate.statements IN ACCESS SHARE MODE"):  # the cleanup, after the slot is dropped
+        kill_at_lock(stage.migrate("--finish"), target)
+        target.run(f"SELECT pg_terminate_backend(pid) FROM {OTHER_SESSIONS} AND wait_event_type = 'Lock'")
+    expect(source.values(f"SELECT slot_name FROM {SLOTS}"), [], "slots")
+    stage.finish()
+    stage.expect_equal()
+
+
+def connections(stage: Stage) -> None:
+    """One run outlives the end of its sessions and a restart of each server. A second run is refused."""
+    write = "INSERT INTO log SELECT generate_series(1, 100)"
+    stage.source.run("CREATE TABLE log (n int)")
+    run = stage.follow()
+    stage.migrate().ends(1, "another quire migrate is running")
+    for database in (stage.source, stage.target):
+        stage.source.run(write)
+        database.run(f"SELECT pg_terminate_backend(pid) FROM {OTHER_SESSIONS}")
+        stage.source.run(write)
+        stage.catch_up(run)
+    for server in (stage.postgres, stage.quire):
+        stage.source.run(write)
+        server.stop()
+        server.start()
+        stage.source.run(write)
+        stage.catch_up(run)
+    stage.expect_equal()
+    stage.finish()
+    run.ends(0, "trying again", "takes over")
