@@ -62,7 +62,10 @@ impl Replication {
             let (reading, writing) = tokio::io::split(socket(server).await?);
             let mut connection = Replication { receiver: Receiver { socket: reading, buffer: BytesMut::new() }, sender: Sender(writing) };
             connection.log_in(server.config()).await?;
-            connection.command(SETTINGS).await?;
+            // In this mode, old releases of PostgreSQL take only one statement at a time.
+            for statement in SETTINGS.split(';') {
+                connection.command(statement.trim()).await?;
+            }
             Ok(connection)
         });
         server.connecting(attempt).await.context("the replication connection has failed")
