@@ -20,6 +20,8 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-cache", 1, &["quire-kit"]),
     ("quire-plpgsql", 1, &[]),
     ("quire-bench", 1, &["quire-kit"]),
+    ("quire-import", 1, &["quire-kit"]),
+    ("quire-iceberg", 2, &["quire-segment"]),
     ("quire-scan", 2, &["quire-kit", "quire-segment"]),
     ("quire-optimizer", 2, &["quire-walk"]),
     ("quire-functions", 2, &["quire-kit"]),
@@ -28,7 +30,17 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     (
         "quire-storage",
         2,
-        &["quire-kit", "quire-link", "quire-proto", "quire-log", "quire-segment", "quire-objects", "quire-cache", "quire-scan"],
+        &[
+            "quire-kit",
+            "quire-link",
+            "quire-proto",
+            "quire-log",
+            "quire-segment",
+            "quire-objects",
+            "quire-cache",
+            "quire-scan",
+            "quire-iceberg",
+        ],
     ),
     ("quire-distributed", 3, &["quire-kit", "quire-walk", "quire-client", "quire-functions", "quire-optimizer"]),
     (
@@ -55,6 +67,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
         &[
             "quire-kit",
             "quire-link",
+            "quire-import",
             "quire-bench",
             "quire-cache",
             "quire-objects",
@@ -83,14 +96,14 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("sqlparser", &["quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),
-    ("object_store", &["quire-objects"]),
+    ("object_store", &["quire-objects", "quire-import"]),
     ("foyer", &["quire-cache", "quire-sql"]),
     ("pgwire", &["quire-pg"]),
-    ("parquet", &["quire-segment"]),
+    ("parquet", &["quire-segment", "quire-iceberg", "quire-sql", "quire-import"]),
     ("rand", &["quire-kit"]),
     ("tonic", &["quire-proto", "quire-link", "quire-client", "quire-storage", "quire-distributed"]),
     ("prost", &["quire-proto", "quire-client", "quire-storage", "quire-distributed"]),
-    ("anyhow", &["quire", "quire-bench", "quire-tests"]),
+    ("anyhow", &["quire", "quire-import", "quire-bench", "quire-tests"]),
 ];
 
 /// Crates that may use DataFusion's smaller crates (expressions, pruning).

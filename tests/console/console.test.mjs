@@ -304,6 +304,19 @@ describe('the console', () => {
       assert.deepEqual(await rows('Columns').locator('td').allTextContents(), ['id', 'bigint', 'not null', 'note', 'text', 'allowed'])
     }))
 
+  it('lists branches, and undoes a drop from the history', async () => {
+    for (const sql of ['CREATE TABLE "Lost" AS SELECT 7 AS n', 'DROP TABLE "Lost"', 'CREATE DATABASE trial TEMPLATE quire']) await server.psql(sql)
+    await onPage(ADMIN, 'Tables', async () => {
+      const branch = rows('Databases and branches').filter({ hasText: 'trial' })
+      assert.equal(await branch.locator('td').nth(1).textContent(), 'quire')
+      await rows('History').filter({ hasText: 'public.Lost' }).getByRole('button', { name: 'Show SQL' }).click()
+      await page.getByRole('button', { name: 'Run' }).click()
+      await until('the table is back', async () => (await server.psql(`SELECT to_regclass('"Lost"')`)) !== '')
+    })
+    assert.equal(await server.psql('TABLE "Lost"'), '7')
+    for (const sql of ['DROP TABLE "Lost"', 'DROP DATABASE trial']) await server.psql(sql)
+  })
+
   it('shows a table named like a script tag as text', () =>
     onPage(ADMIN, 'Tables', async () => {
       /** @param {import('playwright-core').Locator} shown */

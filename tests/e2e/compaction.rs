@@ -138,6 +138,7 @@ async fn what_no_snapshot_needs_is_removed_and_nothing_else() -> Result<()> {
     let mut cluster = Cluster::builder()
         .storage_flag("--seal-rows", "64")
         .storage_flag("--seal-age", "200ms")
+        .storage_flag("--history", "0s")
         .storage_flag("--retention", "2s")
         .storage_flag("--orphan-age", "4s")
         .start()

@@ -13,6 +13,7 @@ async fn an_open_transaction_reads_what_others_have_replaced() -> Result<()> {
     let mut cluster = Cluster::builder()
         .storage_flag("--seal-rows", "64")
         .storage_flag("--seal-age", "200ms")
+        .storage_flag("--history", "0s")
         .storage_flag("--retention", &format!("{}s", RETENTION.as_secs()))
         .start()
         .await?;

@@ -46,16 +46,16 @@ SELECT conname, contype, pg_get_constraintdef(oid) FROM pg_constraint WHERE conn
 SELECT indexname, indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;";
 
 /// A client of PostgreSQL's, connected to this server.
-fn client(program: &str, quire: &Quire) -> Result<Command> {
+fn client(program: &str, quire: &Quire, database: &str) -> Result<Command> {
     let (host, port) = quire.address().rsplit_once(':').context("an address is host:port")?;
     let mut command = Command::new(program);
-    command.args(["-h", host, "-p", port, "-U", "quire", "quire"]).env("PGTZ", "UTC").env_remove("PAGER");
+    command.args(["-h", host, "-p", port, "-U", "quire", database]).env("PGTZ", "UTC").env_remove("PAGER");
     Ok(command)
 }
 
 /// What psql prints for this script, which must run without an error.
 fn psql(quire: &Quire, script: &str) -> Result<String> {
-    let mut child = client("psql", quire)?
+    let mut child = client("psql", quire, "quire")?
         .args(["-X", "-q", "-v", "ON_ERROR_STOP=1"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -69,16 +69,24 @@ fn psql(quire: &Quire, script: &str) -> Result<String> {
     Ok(out.into_owned())
 }
 
-/// Checks that a database answers the same when it has been dumped and restored.
-async fn check(database: &str, look: &str) -> Result<()> {
-    let from = Quire::dev().await?;
-    psql(&from, database)?;
-    let dump = client("pg_dump", &from)?.output().context("cannot run pg_dump (apt-get install postgresql-client)")?;
+/// Without the lines that have a random key.
+fn dump(quire: &Quire, database: &str) -> Result<String> {
+    let dump = client("pg_dump", quire, database)?.output().context("cannot run pg_dump (apt-get install postgresql-client)")?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
+    let is_random = |line: &str| line.starts_with("\\restrict ") || line.starts_with("\\unrestrict ");
+    Ok(String::from_utf8(dump.stdout)?.split_inclusive('\n').filter(|line| !is_random(line)).collect())
+}
 
-    let to = Quire::dev().await?;
-    psql(&to, &String::from_utf8(dump.stdout)?)?;
-    assert_eq!(psql(&from, look)?, psql(&to, look)?);
+/// Checks that a database answers the same when it has been dumped and restored, and as a branch whose source is gone.
+async fn check(database: &str, look: &str) -> Result<()> {
+    let (from, to) = (Quire::dev().await?, Quire::dev().await?);
+    psql(&from, &format!("{database};\nCREATE DATABASE branch TEMPLATE quire"))?;
+    let dumped = dump(&from, "quire")?;
+    assert_eq!(dumped, dump(&from, "branch")?);
+    psql(&to, &dumped)?;
+    let seen = psql(&from, look)?;
+    assert_eq!(seen, psql(&to, look)?);
+    assert_eq!(seen, psql(&from, &format!("\\c branch\nDROP DATABASE quire (FORCE);\nDROP ROLE IF EXISTS reader;\n{look}"))?);
     Ok(())
 }
 
@@ -176,7 +184,7 @@ async fn a_snapshot_that_was_exported_is_read_by_others() -> Result<()> {
     psql(&quire, "UPDATE t SET a = 'late'")?;
 
     let folder = tempfile::tempdir()?;
-    let mut dump = client("pg_dump", &quire)?;
+    let mut dump = client("pg_dump", &quire, "quire")?;
     let dump = dump.args(["--jobs", "2", "--format", "directory", "--snapshot", &snapshot, "--file"]).arg(folder.path()).output()?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
     let script = String::from_utf8(Command::new("pg_restore").args(["--file", "-"]).arg(folder.path()).output()?.stdout)?;

@@ -123,7 +123,13 @@ fn orphan(path: &Path, age: Duration) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_is_ahead_takes_no_fresh_upload_for_an_orphan() -> Result<()> {
-    let mut cluster = single().compute_nodes(0).storage_flag("--retention", "1s").storage_flag("--orphan-age", "1h").start().await?;
+    let mut cluster = single()
+        .compute_nodes(0)
+        .storage_flag("--history", "0s")
+        .storage_flag("--retention", "1s")
+        .storage_flag("--orphan-age", "1h")
+        .start()
+        .await?;
     let table = cluster.object_dir().join("segments/1");
     std::fs::create_dir_all(&table)?;
     // A sweep goes by name: the fresh upload comes first.

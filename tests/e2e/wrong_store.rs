@@ -210,7 +210,7 @@ async fn a_forgotten_database_that_runs_raises_an_alarm_and_keeps_its_objects() 
 
     // The restored database sweeps often. The end of an orphan of its own, younger than the old one's segment, shows that it has.
     let new = single().compute_nodes(0).object_store(&url(&objects)).storage_flag("--data-dir", &copy.display().to_string());
-    let mut new = new.storage_flag("--retention", "1s").storage_flag("--orphan-age", "2s").start().await?;
+    let mut new = new.storage_flag("--history", "0s").storage_flag("--retention", "1s").storage_flag("--orphan-age", "2s").start().await?;
     let orphan = own.with_file_name(format!("{:016x}-{}.parquet", u64::MAX, 1u64 << 32));
     std::fs::write(&orphan, "never committed")?;
     until("swept", || !orphan.exists()).await?;

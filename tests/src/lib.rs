@@ -36,7 +36,7 @@ pub mod program;
 pub mod paths;
 
 mod binary;
-mod http;
+pub mod http;
 mod logs;
 mod ports;
 

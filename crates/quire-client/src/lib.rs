@@ -18,6 +18,9 @@ mod client;
 mod recent_rows;
 pub use client::StorageClient;
 
+mod tables;
+pub use tables::History;
+
 mod status;
 pub use status::{Hold, MemberStatus, NodeStatus};
 

@@ -57,6 +57,16 @@ impl quire_types::Manifest for Manifest {
         self.named.push(Named { id: segment.id, rows: segment.rows, bytes: segment.bytes, description: Some(segment.clone()) });
     }
 
+    fn share(&mut self, from: &Manifest, segment: SegmentId) {
+        self.begin_change();
+        // A clone gets the segments in their order, so the search mostly ends where it begins.
+        let found = (self.named.len()..from.named.len()).chain(0..from.named.len()).find(|at| from.named[*at].id == segment);
+        self.named.extend(found.map(|at| match from.described.get() {
+            Some(described) => Named { description: Some(described[at].clone()), ..from.named[at] },
+            None => from.named[at].clone(),
+        }));
+    }
+
     fn remove(&mut self, segment: SegmentId) {
         self.begin_change();
         self.named.retain(|named| named.id != segment);
@@ -76,6 +86,11 @@ impl Manifest {
     /// The ids of the segments.
     pub fn ids(&self) -> impl Iterator<Item = SegmentId> {
         self.named.iter().map(|named| named.id)
+    }
+
+    /// The ids of the segments, with the bytes of their objects.
+    pub fn sizes(&self) -> impl Iterator<Item = (SegmentId, u64)> {
+        self.named.iter().map(|named| (named.id, named.bytes))
     }
 
     /// Whether the segment is one of them.

@@ -10,6 +10,7 @@ use quire_proto::v1::locks_client::LocksClient;
 use quire_proto::v1::members_client::MembersClient;
 use quire_proto::v1::pages_client::PagesClient;
 use quire_proto::v1::storage_client::StorageClient;
+use quire_proto::v1::tables_client::TablesClient;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
@@ -90,6 +91,10 @@ impl Node {
 
     pub(crate) fn directory(&self) -> Result<DirectoryClient<Channel>, Status> {
         Ok(DirectoryClient::new(self.channel(&self.control)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    pub(crate) fn tables(&self) -> Result<TablesClient<Channel>, Status> {
+        Ok(TablesClient::new(self.channel(&self.bulk)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn channel(&self, slot: &OnceLock<Result<Channel, String>>) -> Result<Channel, Status> {

@@ -56,6 +56,8 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Peers/Ask", COMPUTE),
     ("/worker.WorkerService/CoordinatorChannel", COMPUTE),
     ("/worker.WorkerService/ExecuteTask", COMPUTE),
+    ("Tables/History", NODES),
+    ("Tables/Publications", NODES),
     ("Admin/Status", ALL),
     ("Admin/Holds", ALL),
     ("Admin/ChangeMembers", ADMIN),

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, Commit, DatabaseChange, FIRST_DATABASE, FIRST_ROLE, FunctionChange, Grant, KeyAssert, Lsn,
-    Outcome, PUBLIC, RoleId, RowId, RowIds, SchemaId, TableDef, TableId, TableView, TableWrite, TriggerChange, TypeChange,
+    AccessChange, Catalog, CatalogChange, Commit, DatabaseChange, DatabaseId, FIRST_DATABASE, FIRST_ROLE, FunctionChange, Grant, KeyAssert,
+    Lsn, Outcome, PUBLIC, RoleId, RowId, RowIds, SchemaId, TableDef, TableId, TableView, TableWrite, TriggerChange, TypeChange,
 };
 
 use crate::State;
+use crate::level::Level;
 use crate::window::{Key, claim, read_claim};
 
 impl State {
@@ -50,23 +51,19 @@ impl State {
             return Ok(None);
         }
         let mut catalog = self.view().catalog.as_ref().clone();
+        let mut databases = BTreeSet::new();
         for change in &commit.catalog {
-            match catalog_objection(&catalog, change) {
-                Some(outcome) => return Err(outcome),
-                None => catalog.apply(change),
+            if let Some(outcome) = catalog_objection(&catalog, change, self.level) {
+                return Err(outcome);
             }
+            databases.extend(redefined_database(&catalog, change));
+            catalog.apply(change);
         }
-        if let Some((table, key)) = catalog.broken_foreign_key() {
-            let why = format!("the table or key that constraint \"{key}\" on table \"{}\" references is gone", table.name);
-            return Err(Outcome::CatalogConflict(why));
-        }
-        if let Some((relation, column)) = catalog.column_without_type() {
-            return Err(Outcome::CatalogConflict(format!("the type of column \"{column}\" of relation \"{relation}\" is gone")));
-        }
-        if let Some(why) = catalog.broken_function() {
-            return Err(Outcome::CatalogConflict(why));
-        }
-        Ok(Some(catalog))
+        let broken = match self.level >= Level::EIGHTH {
+            true => databases.into_iter().find_map(|database| broken_reference(&catalog.of_database(database))),
+            false => broken_reference(&catalog),
+        };
+        broken.map_or(Ok(Some(catalog)), |why| Err(Outcome::CatalogConflict(why)))
     }
 
     fn write_objection(&self, commit: &Commit, write: &TableWrite, catalog: &Catalog) -> Option<Outcome> {
@@ -74,6 +71,10 @@ impl State {
         match catalog.tables.get(&table) {
             Some(def) if def.accepts_writes_of(write.version) || write.only_references() && def.accepts_reads_of(write.version) => {}
             _ => return Some(Outcome::SchemaConflict { table }),
+        }
+        if let Some(share) = &write.share {
+            let is_truncated = commit.writes.iter().any(|other| other.truncate && other.table == share.from);
+            return self.share_objection(write, share, catalog.tables.contains_key(&share.from) && !is_truncated);
         }
         // A table that this commit creates has no past.
         let rows = self.view().tables.get(&table)?;
@@ -153,6 +154,30 @@ impl State {
     }
 }
 
+/// The database in which a change may break a reference between definitions.
+fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<DatabaseId> {
+    let schema = match change {
+        CatalogChange::CreateTable(table) => table.schema,
+        CatalogChange::CreateView { view, .. } => view.schema,
+        CatalogChange::Type(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
+        CatalogChange::Function(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
+        CatalogChange::MoveSequence { .. } | CatalogChange::SetComment { .. } | CatalogChange::Access(_) => return None,
+        other => before.schema_of(other.relation()?)?,
+    };
+    Some(before.schemas.get(&schema)?.database)
+}
+
+/// What a definition needs and the catalog lacks. Concurrent definitions can lead there, each valid alone.
+fn broken_reference(catalog: &Catalog) -> Option<String> {
+    if let Some((table, key)) = catalog.broken_foreign_key() {
+        return Some(format!("the table or key that constraint \"{key}\" on table \"{}\" references is gone", table.name));
+    }
+    if let Some((relation, column)) = catalog.column_without_type() {
+        return Some(format!("the type of column \"{column}\" of relation \"{relation}\" is gone"));
+    }
+    catalog.broken_function()
+}
+
 /// Each key with the LSN at which it was checked.
 fn with_lsns<'a>(keys: &'a [KeyAssert], lsns: &'a [Lsn], snapshot: Lsn) -> impl Iterator<Item = (&'a KeyAssert, Lsn)> {
     keys.iter().zip(lsns.iter().copied().chain(std::iter::repeat(snapshot)))
@@ -190,7 +215,7 @@ fn malformed(write: &TableWrite) -> Option<Outcome> {
 }
 
 /// What stands against a catalog change. The words are Postgres', for the client that retries and then gives up.
-fn catalog_objection(catalog: &Catalog, change: &CatalogChange) -> Option<Outcome> {
+fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) -> Option<Outcome> {
     let conflict = |why: String| Some(Outcome::CatalogConflict(why));
     let id_taken = |id: &TableId| catalog.id_taken(*id);
     // A new relation, or an old one under a new name.
@@ -232,11 +257,11 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange) -> Option<Outcom
             if !catalog.schemas.contains_key(id) {
                 return conflict(format!("schema {id} does not exist"));
             }
-            let used = catalog.tables.values().any(|t| t.schema == *id)
-                || catalog.views.values().any(|v| v.schema == *id)
-                || catalog.sequences.values().any(|s| s.schema == *id)
-                || catalog.types.0.values().any(|ty| ty.schema == *id)
-                || catalog.functions.0.values().any(|function| function.schema == *id)
+            let used = catalog.tables.of(*id).next().is_some()
+                || catalog.views.of(*id).next().is_some()
+                || catalog.sequences.of(*id).next().is_some()
+                || catalog.types.0.of(*id).next().is_some()
+                || catalog.functions.0.of(*id).next().is_some()
                 || catalog.extensions.values().any(|schema| schema == id);
             if used { conflict(format!("schema {id} is not empty")) } else { None }
         }
@@ -316,22 +341,26 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange) -> Option<Outcom
         }
         CatalogChange::Type(change) => type_objection(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Function(change) => function_objection(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) if level >= Level::EIGHTH && !id_taken(&trigger.table) => {
+            conflict(format!("what trigger {} needs is gone", trigger.name))
+        }
         CatalogChange::Trigger(change) => trigger_objection(catalog, change).map(Outcome::CatalogConflict),
-        CatalogChange::Database(change) => database_objection(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Database(change) => database_objection(catalog, change, level).map(Outcome::CatalogConflict),
     }
 }
 
 /// What stands against a change of a database.
-fn database_objection(catalog: &Catalog, change: &DatabaseChange) -> Option<String> {
+fn database_objection(catalog: &Catalog, change: &DatabaseChange, level: Level) -> Option<String> {
     let id = change.id()?;
     if catalog.databases.get(&id) != change.was.as_ref() {
         return Some("a database was changed by another transaction".to_string());
     }
+    let is_fixed = id == FIRST_DATABASE.0 && level < Level::EIGHTH;
     let Some(now) = &change.now else {
-        let is_used = id == FIRST_DATABASE.0 || catalog.schemas.values().any(|schema| schema.database == id);
+        let is_used = is_fixed || catalog.schemas.of(id).next().is_some();
         return is_used.then(|| format!("database \"{}\" is not empty", catalog.database_name(id)));
     };
-    if id == FIRST_DATABASE.0 && now.name != FIRST_DATABASE.1 {
+    if is_fixed && now.name != FIRST_DATABASE.1 {
         return Some("the first database keeps its name".to_string());
     }
     let is_taken = catalog.database_named(&now.name).is_some_and(|other| other.id != id);

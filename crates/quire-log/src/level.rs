@@ -36,8 +36,11 @@ impl Level {
     /// A leader sets the log's time back after a clock was ahead. Transactions take locks: a commit says when each part was checked, may
     /// delete rows by a bitmap, and may name an earlier version of a table.
     pub const SEVENTH: Level = Level(7);
+    /// Tables share segments. The first database is renamed and dropped like any other; a database may be a template, or be published as
+    /// Iceberg tables. The state has the drops and large deletes of the history.
+    pub const EIGHTH: Level = Level(8);
     /// The newest that this version knows.
-    pub const NEWEST: Level = Level::SEVENTH;
+    pub const NEWEST: Level = Level::EIGHTH;
 
     /// The level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {
@@ -46,7 +49,9 @@ impl Level {
                 let needs = if commit.needs.is_empty() { Level::FIRST } else { Level::SECOND };
                 let tells = if commit.notifications.is_empty() { needs } else { Level::FOURTH };
                 let needed = |change| Level::needed_by_change(change).max(Level::needed_by_place(change));
-                if uses_locks(commit) { Level::SEVENTH } else { commit.catalog.iter().map(needed).fold(tells, Level::max) }
+                let locks = if uses_locks(commit) { Level::SEVENTH } else { tells };
+                let shares = if commit.writes.iter().any(|write| write.share.is_some()) { Level::EIGHTH } else { locks };
+                commit.catalog.iter().map(needed).fold(shares, Level::max)
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
         }
@@ -122,7 +127,12 @@ impl Level {
                 Level::THIRD.max(values.unwrap_or_default())
             }
             CatalogChange::Extension { .. } => Level::THIRD,
-            CatalogChange::Database(_) => Level::FOURTH,
+            CatalogChange::Database(change) => {
+                let now = change.now.as_deref();
+                let leaves_first = change.id() == Some(FIRST_DATABASE.0) && now.is_none_or(|now| now.name != FIRST_DATABASE.1);
+                let says_more = now.is_some_and(|now| now.is_template || now.origin.is_some() || now.is_published());
+                if leaves_first || says_more { Level::EIGHTH } else { Level::FOURTH }
+            }
         }
     }
 

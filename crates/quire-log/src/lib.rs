@@ -27,6 +27,8 @@ mod window;
 
 mod rewrite;
 
+mod share;
+
 mod purged;
 
 mod outcomes;

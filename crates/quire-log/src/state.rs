@@ -9,17 +9,19 @@ use quire_types::{
     TableWrite, TxnId, View,
 };
 
-use crate::Level;
 use crate::outcomes::Outcomes;
 use crate::purged::Purged;
 use crate::record::{Record, TableLsns};
 use crate::window::{Key, Lock, Window, claim, read_claim};
+use crate::{Level, share};
 
 /// Everything that decisions depend on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     /// By whose rules entries are decided. Written down by whoever has the log.
     pub(crate) level: Level,
+    /// Segments that left their last manifest up to this LSN may be gone. Written down by whoever has the log.
+    pub(crate) horizon: Lsn,
     pub(crate) view: View,
     lsns: BTreeMap<TableId, TableLsns>,
     pub(crate) window: Window<Key>,
@@ -99,6 +101,11 @@ impl State {
     pub fn raise(&mut self, to: Level) {
         assert!(self.level <= to && to <= Level::NEWEST, "level {to} after {}: this version decides up to {}", self.level, Level::NEWEST);
         self.level = to;
+    }
+
+    /// No earlier point can be cloned from now on.
+    pub fn move_horizon(&mut self, to: Lsn) {
+        self.horizon = to;
     }
 
     /// What readers see.
@@ -224,6 +231,11 @@ impl State {
         let table = write.table;
         let rows = self.view.tables.get(&table).cloned().unwrap_or_default();
         let mut next = rows.next_row_id;
+        if let Some(share) = write.share {
+            next = share.next_row_id;
+            out.changes.extend(share::changes(table, *share));
+        }
+        let first = next;
         let inserts = write.row_count > 0 || !write.segments.is_empty();
         if write.truncate {
             out.changes.push(Change::Truncated(table));
@@ -252,7 +264,7 @@ impl State {
             next = RowId(next.0 + segment.rows);
             out.changes.push(Change::SegmentAdded(Arc::new(segment)));
         }
-        if next != rows.next_row_id {
+        if next != first {
             out.changes.push(Change::RowLimit { table, next });
         }
         let mut deleted = write.deleted_set;

@@ -253,6 +253,11 @@ impl Objects {
     /// The objects whose keys begin with `prefix`, whole parts of it (`segments/12` does not find `segments/123/…`), by key.
     /// An empty prefix lists everything.
     pub async fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>, ObjectError> {
+        self.list_after(prefix, None).await
+    }
+
+    /// Like [`Objects::list`], but only the keys that sort after a given one.
+    pub async fn list_after(&self, prefix: &str, after: Option<&str>) -> Result<Vec<ObjectInfo>, ObjectError> {
         let prefix = prefix.trim_end_matches('/');
         if !prefix.is_empty() {
             check_key(prefix)?;
@@ -261,10 +266,11 @@ impl Objects {
             .request("list", async {
                 match &self.backend {
                     Backend::Local(local) => local.list(prefix).await,
-                    Backend::Remote(remote) => remote.list(prefix).await,
+                    Backend::Remote(remote) => remote.list(prefix, after).await,
                 }
             })
             .await?;
+        found.retain(|object| Some(object.key.as_str()) > after);
         found.sort_by(|a, b| a.key.cmp(&b.key));
         Ok(found)
     }

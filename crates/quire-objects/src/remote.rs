@@ -217,9 +217,13 @@ impl Remote {
         }
     }
 
-    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>, ObjectError> {
+    pub(crate) async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Vec<ObjectInfo>, ObjectError> {
         let path = self.path(prefix);
-        let found = self.store.list(Some(&path)).map_ok(|meta| self.info(meta)).try_collect().await;
+        let listed = match after {
+            Some(key) => self.store.list_with_offset(Some(&path), &self.path(key)),
+            None => self.store.list(Some(&path)),
+        };
+        let found = listed.map_ok(|meta| self.info(meta)).try_collect().await;
         found.map_err(|e| ObjectError::of_store(prefix, &e))
     }
 

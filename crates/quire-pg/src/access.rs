@@ -52,7 +52,7 @@ pub struct AccessError(String);
 /// Decides who is let in. It follows its files while [`Access::watch`] runs.
 pub struct Access {
     tls: Option<WatchedFiles<Tls>>,
-    password: Option<WatchedFiles<Verifier>>,
+    password: Option<WatchedFiles<AdminPassword>>,
     rules: Option<WatchedFiles<Rules>>,
     /// From which roles that do not exist get theirs, while nobody has a password.
     unknown: Verifier,
@@ -173,6 +173,17 @@ impl Access {
             .await
     }
 
+    /// Lets in a caller with a token. A guessed password gives a token too, so a wrong signature counts as a wrong password.
+    pub(crate) async fn admit_again(&self, caller: &Caller<'_>, login: &Login, is_signed: bool) -> Result<(), SqlError> {
+        match self.method(caller, login)? {
+            Method::Reject | Method::Certificate => Err(rejected(caller)),
+            Method::Trust | Method::Password => {
+                let (_, is_mock) = self.verifier(caller.role, login);
+                self.attempt((caller.from, caller.role), (login, is_mock), async { Ok((is_signed && !is_mock).then_some(())) }).await
+            }
+        }
+    }
+
     fn method(&self, caller: &Caller<'_>, login: &Login) -> Result<Method, SqlError> {
         let missing = || SqlError::new("28000", format!("no pg_hba.conf entry for {}", described(caller)));
         match &self.rules {
@@ -184,13 +195,16 @@ impl Access {
 
     /// Changes with a role's password, wherever that is set.
     pub(crate) fn password_key(&self, role: &str, login: &Login) -> Option<Vec<u8>> {
+        if let Some(file) = self.password.as_ref().filter(|_| login.is_first()) {
+            return Some(file.current().key.clone());
+        }
         let (verifier, is_mock) = self.verifier(role, login);
         (!is_mock).then(|| verifier.stored_key.to_vec())
     }
 
     /// What a role's password is checked by, and whether that is made up because the role has none.
     fn verifier(&self, role: &str, login: &Login) -> (Arc<Verifier>, bool) {
-        let file = self.password.as_ref().map(WatchedFiles::current);
+        let file = self.password.as_ref().map(|file| file.current().verifier.clone());
         let now = i64::try_from(clock::wall().as_micros()).unwrap_or(i64::MAX);
         // The file is the operator's, who has the last word about the first role.
         let own = file.clone().filter(|_| login.is_first()).or_else(|| Some(Arc::new(Verifier::parse(login.password(now)?)?)));
@@ -227,6 +241,20 @@ impl Access {
     }
 }
 
+/// What `--admin-password-file` says.
+struct AdminPassword {
+    verifier: Arc<Verifier>,
+    /// The same on all nodes, which the verifier's salt is not.
+    key: Vec<u8>,
+}
+
+impl AdminPassword {
+    fn of(secret: &[u8]) -> Result<AdminPassword, String> {
+        let verifier = Arc::new(Verifier::of(secret)?);
+        Ok(AdminPassword { key: Verifier::derive(secret, b"quire tokens".to_vec(), verifier.iterations).stored_key.to_vec(), verifier })
+    }
+}
+
 fn rejected(caller: &Caller<'_>) -> SqlError {
     SqlError::new("28000", format!("pg_hba.conf rejects connection for {}", described(caller)))
 }
@@ -247,7 +275,7 @@ fn open(options: AccessOptions) -> Result<Access, String> {
         (None, None) => None,
         _ => return Err("--tls-cert and --tls-key need each other".into()),
     };
-    let password = admin_password.map(|file| WatchedFiles::open(vec![file], |files| Verifier::of(only_line(&files[0])?)));
+    let password = admin_password.map(|file| WatchedFiles::open(vec![file], |files| AdminPassword::of(only_line(&files[0])?)));
     let read_rules = move |files: &[Vec<u8>]| Rules::read(std::str::from_utf8(&files[0]).map_err(|e| e.to_string())?, means);
     let rules = rules.map(|file| WatchedFiles::open(vec![file], read_rules));
     let unknown = Verifier::of(&quire_kit::random::u128().to_be_bytes())?;

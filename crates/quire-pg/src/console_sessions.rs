@@ -34,10 +34,10 @@ pub struct Browser {
 /// Somebody who has logged in to the console.
 #[derive(Clone)]
 pub struct Visitor {
-    user: String,
-    database: String,
+    pub(crate) user: String,
+    pub(crate) database: String,
     /// The login is void once the name means another role, or the role has another password.
-    credentials: (Option<u32>, Option<Vec<u8>>),
+    pub(crate) credentials: (Option<u32>, Option<Vec<u8>>),
 }
 
 /// What a query string gave.
@@ -55,7 +55,8 @@ pub struct Outcome {
 #[derive(Default, Serialize)]
 pub struct ResultSet {
     columns: Vec<String>,
-    rows: Vec<Vec<Option<String>>>,
+    /// Its values.
+    pub rows: Vec<Vec<Option<String>>>,
     tag: String,
     /// Rows are left out.
     is_cut: bool,
@@ -66,7 +67,8 @@ pub struct ResultSet {
 pub struct Failure {
     /// Its SQLSTATE.
     pub code: String,
-    message: String,
+    /// What has happened.
+    pub message: String,
     detail: Option<String>,
     hint: Option<String>,
     position: Option<usize>,
@@ -93,7 +95,7 @@ impl From<Refusal> for Failure {
 }
 
 impl Server {
-    fn credentials(&self, user: &str, login: &Login) -> (Option<u32>, Option<Vec<u8>>) {
+    pub(crate) fn credentials(&self, user: &str, login: &Login) -> (Option<u32>, Option<Vec<u8>>) {
         (login.role_id(), self.0.access.password_key(user, login))
     }
 

@@ -41,6 +41,9 @@ pub use proxy::{ProxyOptions, Scale, Scaling};
 mod console_sessions;
 pub use console_sessions::{Browser, Failure, Outcome, Visitor};
 
+mod tokens;
+pub use tokens::TOKEN_LIFETIME;
+
 mod session_slot;
 
 mod place;

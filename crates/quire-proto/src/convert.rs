@@ -610,6 +610,7 @@ impl From<&t::TableWrite> for p::TableWrite {
             unwritten: write.unwritten,
             deleted_set: encode_rows(&write.deleted_set),
             segment_deleted_set: encode_rows(&write.segment_deleted_set),
+            share: write.share.as_deref().map(Into::into),
             keys_checked_at: write.checked_at.keys.iter().map(|lsn| lsn.0).collect(),
             key_reads_checked_at: write.checked_at.key_reads.iter().map(|lsn| lsn.0).collect(),
             all_keys_checked_at: write.checked_at.all_keys.map(|lsn| lsn.0),
@@ -640,6 +641,7 @@ impl TryFrom<p::TableWrite> for t::TableWrite {
             unwritten: write.unwritten,
             deleted_set: decode_rows(&write.deleted_set, "write.deleted_set")?,
             segment_deleted_set: decode_rows(&write.segment_deleted_set, "write.segment_deleted_set")?,
+            share: write.share.map(TryInto::try_into).transpose()?.map(Box::new),
             checked_at: t::WriteCheckedAt {
                 keys: write.keys_checked_at.into_iter().map(t::Lsn).collect(),
                 key_reads: write.key_reads_checked_at.into_iter().map(t::Lsn).collect(),
@@ -860,6 +862,12 @@ impl From<&t::Change> for p::Change {
             t::Change::DeltaAdded { table, delta } => Change::DeltaAdded(DeltaAdded { table: table.0, delta: Some(delta.into()) }),
             t::Change::DeltaSealed { table, first, end } => Change::DeltaSealed(DeltaRange { table: table.0, first: first.0, end: end.0 }),
             t::Change::SegmentAdded(segment) => Change::SegmentAdded(segment.as_ref().into()),
+            t::Change::SegmentShared { table, from, segment } => {
+                Change::SegmentShared(p::change::SegmentShared { table: table.0, from: from.0, segment: segment.0 })
+            }
+            t::Change::SegmentAdopted { table, segment } => {
+                Change::SegmentAdopted(p::change::SegmentAdopted { table: table.0, segment: Some(segment.as_ref().into()) })
+            }
             t::Change::SegmentRemoved { table, segment } => Change::SegmentRemoved(SegmentRemoved { table: table.0, segment: segment.0 }),
             t::Change::RowsDeleted { table, rows } => Change::RowsDeleted(RowsDeleted { table: table.0, rows: bitmap_bytes(rows.iter()) }),
             t::Change::RowsPurged { table, rows } => Change::RowsPurged(RowsDeleted { table: table.0, rows: encode_rows(rows) }),
@@ -884,6 +892,15 @@ impl TryFrom<p::Change> for t::Change {
                 t::Change::DeltaSealed { table: t::TableId(range.table), first: t::RowId(range.first), end: t::RowId(range.end) }
             }
             Change::SegmentAdded(segment) => t::Change::SegmentAdded(Arc::new(segment.try_into()?)),
+            Change::SegmentShared(shared) => t::Change::SegmentShared {
+                table: t::TableId(shared.table),
+                from: t::TableId(shared.from),
+                segment: t::SegmentId(shared.segment),
+            },
+            Change::SegmentAdopted(adopted) => t::Change::SegmentAdopted {
+                table: t::TableId(adopted.table),
+                segment: Arc::new(adopted.segment.ok_or(Malformed("change.segment"))?.try_into()?),
+            },
             Change::SegmentRemoved(removed) => {
                 t::Change::SegmentRemoved { table: t::TableId(removed.table), segment: t::SegmentId(removed.segment) }
             }
@@ -938,6 +955,8 @@ mod lock;
 mod policies;
 mod row_filter;
 mod sequence;
+mod share;
+mod tables;
 mod trigger;
 mod user_type;
 

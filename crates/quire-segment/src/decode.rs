@@ -73,6 +73,12 @@ impl Footer {
         guarded("footer", parse)
     }
 
+    /// Whether all values have a positive field id. Released versions wrote row ids and the elements of arrays without one.
+    pub fn has_field_ids(&self) -> bool {
+        let mut leaves = self.reader.parquet_schema().columns().iter().map(|leaf| leaf.self_type().get_basic_info());
+        leaves.all(|leaf| leaf.has_id() && leaf.id() > 0)
+    }
+
     /// The columns that the rows of each row group ascend by, NULLs last, the first one first. None where the file does not say: segments
     /// were written before files did.
     pub fn sorted_by(&self) -> &[ColumnId] {

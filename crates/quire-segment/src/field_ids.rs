@@ -13,14 +13,19 @@ const FIRST_ELEMENT: u32 = 1 << 20;
 /// The hidden column of row ids: above the elements, below the members of documents.
 const ROW_ID: u32 = FIRST_MEMBER - 1;
 
+/// No field of a segment has a higher id.
+pub const LAST: u32 = FIRST_MEMBER + FIRST_ELEMENT;
+
 pub(crate) fn of_column(column: ColumnId) -> u32 {
     if column == ROW_ID_COLUMN { ROW_ID } else { column.0 }
 }
 
-pub(crate) fn of_element(column: ColumnId) -> u32 {
+/// The field id of the elements of an array column.
+pub fn of_element(column: ColumnId) -> u32 {
     FIRST_ELEMENT + column.0
 }
 
-pub(crate) fn with_field_id(field: Field, id: u32) -> Field {
+/// The field with its id.
+pub fn with_field_id(field: Field, id: u32) -> Field {
     field.with_metadata([(PARQUET_FIELD_ID_META_KEY.to_string(), id.to_string())].into())
 }

@@ -19,7 +19,7 @@ pub use sort::sort_by_clustering;
 mod encode;
 pub use encode::{EncodeOptions, EncodedSegment, encode};
 
-mod field_ids;
+pub mod field_ids;
 
 mod bounds;
 pub use bounds::bounds;

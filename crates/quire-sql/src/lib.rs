@@ -35,6 +35,8 @@ pub use base::password;
 pub use base::result::{CHANGED_RESULT, CopyOut, CopyPart, Notice, OutputColumn, ParamValue, Rows, WireType};
 pub use base::wire_oids;
 pub use base::work::Work;
+pub use dml::copy_format::parquet_process::READ_PARQUET;
+pub use dml::copy_format::parquet_reader::read_parquet;
 pub use dml::copy_in::CopyIn;
 pub use dml::response::Response;
 pub use planner::engine::Engine;

@@ -3,7 +3,7 @@
 //! Every replica puts what an entry did (not what was asked for) into a `queue`, in the batch that applies the entry: see
 //! `raft::state_machine`. The leader `upload`s the queue about once a second, then an entry of the log removes it everywhere; now and then it
 //! writes a `checkpoint` of everything, so that a restore need not begin at the beginning. `replay` reads both, for `restore` and `verify`,
-//! and for `past`, which makes earlier points for readers.
+//! and for `past`, which makes earlier points for readers. `history` says which commit changed which table.
 //! `timelines` says which log wrote what, when several use one store; `identity` whether a store is a log's at all; `heartbeats` whether a
 //! log still runs; `clock_steps` which LSN a time means after a clock was wrong.
 //!
@@ -39,6 +39,8 @@ pub(crate) mod replay;
 pub(crate) mod restore;
 
 pub(crate) mod past;
+
+pub(crate) mod history;
 
 pub(crate) mod verify;
 

@@ -23,6 +23,7 @@ use crate::archive::names::Names;
 use crate::archive::past::Past;
 use crate::archive::timelines::{Rights, Timelines};
 use crate::archive::upload::Archived;
+use crate::publish;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
@@ -89,8 +90,10 @@ pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
             collector.past.forget_unused();
             collector.remove_retired().await;
             // What left the manifest before this node watched left it long enough ago.
-            let watched =
-                collector.retired.watched_for() >= collector.options.objects() && collector.retired.watched_from() <= collector.archived();
+            // From level 5 on the state has all of the history.
+            let is_known = collector.replica.published().agreed().level() >= Level::FIFTH;
+            let unseen = if is_known { collector.options.retention } else { collector.options.objects() };
+            let watched = collector.retired.watched_for() >= unseen && collector.retired.watched_from() <= collector.archived();
             // What somebody reads may be among what left unseen.
             let watched = watched && !collector.retired.left_unseen_and_read();
             let is_due = watched && collector.replica.is_leader() && swept.is_none_or(|at| clock::since(at) >= sweep);
@@ -146,17 +149,16 @@ impl Collector {
             Ok(()) => rights,
             Err(_) => None,
         };
+        // A clone of an earlier point brings segments back. The view comes first: what it has lost by then is waiting.
         let named = named(&self.replica.view());
-        for retired in due {
+        let mut due = due.into_iter().map(|retired| (retired.key.clone(), retired)).collect();
+        self.retired.spare_waiting(&mut due);
+        for retired in due.into_values() {
             let Some(rights) = &rights else {
                 self.retired.put_back(retired);
                 continue;
             };
-            if !rights.may_remove(&retired.key) {
-                continue;
-            }
-            // A segment's id is drawn at random and used once, so it does not come back; but looking costs nothing.
-            if named.contains(&retired.key) {
+            if !rights.may_remove(&retired.key) || named.contains(&retired.key) {
                 continue;
             }
             match self.objects.delete(&retired.key).await {
@@ -190,7 +192,8 @@ impl Collector {
         let mut timelines = self.timelines.lock().await;
         timelines.read(&self.objects).await?;
         for gone in logs.keys().filter(|other| timelines.may_remove_archive(&log, other, gone_by)) {
-            let mut found = self.objects.list(&format!("quire/{gone}")).await?;
+            let mut found = self.objects.list(&publish::folder(gone)).await?;
+            found.extend(self.objects.list(&format!("quire/{gone}")).await?);
             // A checkpoint stops counting before it loses a part, and changes go from the oldest: what is left never passes for the whole.
             found.sort_by_key(|object| !object.key.ends_with("/done"));
             for object in &found {
@@ -233,8 +236,7 @@ impl Collector {
 
 /// The objects of all manifests.
 fn named(view: &View) -> HashSet<String> {
-    let segments = view.tables.values().flat_map(|rows| rows.segments.iter());
-    segments.map(|s| SegmentMeta::object_key(s.table, s.id, s.term)).collect()
+    view.segments().map(|s| SegmentMeta::object_key(s.table, s.id, s.term)).collect()
 }
 
 fn count(kind: &'static str, bytes: u64) {

@@ -6,7 +6,7 @@
 //! How data goes through it: `rpc` checks a request and turns it into our types; `replica` proposes it to `raft`, which makes it durable on a
 //! majority; `raft::state_machine` applies it and shows readers the new view. In the background `seal` turns old delta rows into segments,
 //! `compact` merges segments and leaves deleted rows out, `collect` removes objects that nothing names, and `archive` keeps what was decided where a
-//! restore finds it. `pages` serves pages of segments from disk or the object store.
+//! restore finds it. `pages` serves pages of segments from disk or the object store. `publish` describes tables to Iceberg's readers.
 #![forbid(unsafe_code)]
 
 mod options;
@@ -78,6 +78,8 @@ mod readers;
 
 mod collect;
 pub use collect::KeepOptions;
+
+mod publish;
 
 mod report;
 

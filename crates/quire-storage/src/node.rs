@@ -28,6 +28,7 @@ use crate::compact::{Compactor, run_compactor};
 use crate::environment::Surroundings;
 use crate::log_damage::{self, Opened};
 use crate::pages::PageStore;
+use crate::publish::Publisher;
 use crate::raft::cluster::Cluster;
 use crate::raft::follower_lag::Heard;
 use crate::raft::log_store::LogStore;
@@ -50,6 +51,7 @@ use crate::rpc::pages::PageService;
 use crate::rpc::raft::RaftService;
 use crate::rpc::scans::Scans;
 use crate::rpc::storage::{Guards, StorageService};
+use crate::rpc::tables::TablesService;
 use crate::seal::{Sealer, run_sealer};
 use crate::space::Space;
 use crate::store::OrderedStore;
@@ -108,7 +110,7 @@ impl StorageNode {
             log_damage::open(&options.data_dir, is_alone(&options)).map_err(dir_error)?;
         let store: Arc<dyn OrderedStore> = store;
         let published = Arc::new(Published::default());
-        let retired = Arc::new(RetiredSegments::new(Readers::new(options.keep.orphan_age)));
+        let retired = Arc::new(RetiredSegments::new(Readers::new(options.keep.orphan_age).with_history(options.keep.history)));
         restored::begin(store.as_ref(), &objects, &options.peers).await?;
         let machine = StateMachine::load(store.clone(), published.clone(), options.keep.retention, retired.clone());
         let machine = machine.map_err(|e| dir_error(e.to_string()))?;
@@ -176,6 +178,8 @@ impl StorageNode {
         };
         let locks = LockService::new(replica.clone(), options.forget_locks_percent);
         let shutdown = locks.delayed_for_transactions(shutdown);
+        let publisher = Publisher::new(replica.clone(), objects.clone(), pages.clone(), retired.clone(), &options.keep);
+        let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
         let changes = Changes::new(replica.clone(), reach.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(
@@ -198,6 +202,7 @@ impl StorageNode {
                 v1::directory_server::DirectoryServer::new(DirectoryService::new(replica.clone()))
                     .max_decoding_message_size(MESSAGE_BYTES_MAX),
             )
+            .add_service(v1::tables_server::TablesServer::new(tables))
             .add_service(v1::locks_server::LocksServer::new(locks.clone()))
             .add_service(v1::admin_server::AdminServer::new(AdminService {
                 replica: replica.clone(),
@@ -248,6 +253,7 @@ impl StorageNode {
             task::spawn("seal", run_sealer(sealer.clone(), shutdown.clone())),
             task::spawn("compact", run_compactor(compactor, shutdown.clone())),
             task::spawn("collect", run_collector(collector, shutdown.clone())),
+            task::spawn("publish", publisher.run(shutdown.clone())),
             task::spawn("archive", run_uploader(uploader, shutdown.clone())),
             task::spawn("checkpoints", run_checkpointer(checkpointer, shutdown.clone())),
             task::spawn("report", run_reporter(replica.clone(), retired, space.clone(), archived, holds, shutdown.clone())),

@@ -6,7 +6,8 @@
 //! database's), `m` role, `n` group and member → membership, `o` relation and what of it → owner or grants, `v` schema (0: the database)
 //! and what of it → likewise, `w` schema (0: all), role and kind → default rights, `p` position, `q` number → outcome, `r` LSN → keys, `s`
 //! table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN → locked rows, `x` extension, `y` type, `z` type and what of it → owner,
-//! grants or comment, `B` function, `C` function and what of it → likewise, `R` LSN, table and segment → a segment that left. Values are
+//! grants or comment, `B` function, `C` function and what of it → likewise, `R` LSN, table and segment → a segment that left,
+//! `L` LSN and table → a drop or a large delete. Values are
 //! `StateRecord`s. In the family `delta`: table, first row id → encoded rows.
 //!
 //! A commit writes the ids that it deletes and no more (`g`). When rows are purged, the chunks of the delete set that changed since the
@@ -22,13 +23,14 @@ use quire_proto::v1::{self, state_record as r};
 use quire_proto::{decode_rows, encode_rows};
 use quire_types::{
     AccessChange, Catalog, CatalogChange, Change, CommentTarget, DatabaseChange, DatabaseId, FIRST_DATABASE, FunctionChange, LogEntry, Lsn,
-    RowId, RowSet, SegmentId, SegmentMeta, TableId, TriggerChange, TxnId, TypeChange, View,
+    RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, TableId, TriggerChange, TxnId, TypeChange, View,
 };
 
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
 
 mod access;
 
+pub(crate) mod losses;
 pub(crate) mod manifest;
 pub(crate) mod removed_segments;
 use manifest::{Loading, Manifests};
@@ -150,8 +152,8 @@ pub(crate) fn may_retire_segments(entry: &LogEntry) -> bool {
     }
 }
 
-/// Segments that these changes, made to `before`, took out of the manifest.
-pub(crate) fn retired_segments(changes: &[Change], before: &View) -> Vec<Arc<SegmentMeta>> {
+/// Segments that these changes, made to `before`, took out of their last manifest.
+pub(crate) fn retired_segments(changes: &[Change], before: &View, after: &Index) -> Vec<Arc<SegmentMeta>> {
     let all = |table: &TableId| before.tables.get(table).map(|rows| rows.segments.to_vec()).unwrap_or_default();
     let of = |change: &Change| match change {
         Change::SegmentRemoved { table, segment } => all(table).into_iter().filter(|s| s.id == *segment).collect(),
@@ -159,7 +161,8 @@ pub(crate) fn retired_segments(changes: &[Change], before: &View) -> Vec<Arc<Seg
         Change::Truncated(table) => all(table),
         _ => vec![],
     };
-    changes.iter().flat_map(of).collect()
+    let mut seen = HashSet::new();
+    changes.iter().flat_map(of).filter(|segment| !after.manifests.has(segment.id) && seen.insert(segment.id)).collect()
 }
 
 /// What must be known of the store to change it, without reading it again.
@@ -173,9 +176,7 @@ pub(crate) struct Index {
 impl Index {
     /// What is written from now on is of this level.
     pub(crate) fn raise(&mut self, level: Level) {
-        if level >= Level::FIFTH {
-            self.manifests.split();
-        }
+        self.manifests.level = level;
     }
 
     /// The writes of a change at `lsn` that led to `view`.
@@ -198,8 +199,14 @@ impl Index {
             Change::DeltaSealed { table, first, end } => {
                 out.push(Write::DeleteRange(Family::State, key(b'f', &[table.0.into(), first.0]), key(b'f', &[table.0.into(), end.0])));
             }
-            Change::SegmentAdded(segment) => self.manifests.add(segment, (lsn, ordinal), out),
-            Change::SegmentRemoved { segment, .. } => self.manifests.remove(*segment, out),
+            Change::SegmentAdded(segment) => self.manifests.add(segment.table, segment, (lsn, ordinal), out),
+            Change::SegmentAdopted { table, segment } => self.manifests.add(*table, segment, (lsn, ordinal), out),
+            Change::SegmentShared { table, segment, .. } => {
+                let next = view.tables.get(table).and_then(|rows| rows.segments.get(self.manifests.count(*table)));
+                let shared = next.filter(|next| next.id == *segment).expect("the view has got the table's segments in the same order");
+                self.manifests.add(*table, shared, (lsn, ordinal), out);
+            }
+            Change::SegmentRemoved { table, segment } => self.manifests.remove(*table, *segment, out),
             Change::RowsDeleted { table, rows } => {
                 self.dirty.entry(*table).or_default().extend(rows.chunks());
                 out.push(put(key(b'g', &[table.0.into(), lsn.0, ordinal]), value(change)));
@@ -340,14 +347,16 @@ fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
         CatalogChange::Type(TypeChange { was: Some(_), now: Some(ty) }) => {
             // Nor does this one say what is gone of the type.
             out.extend([3, 4].map(|kind| clear(b'z', &[ty.id.0.into(), kind])));
-            let left = view.catalog.comments.iter().filter(|(target, _)| target.part_of() == Some(ty.id));
+            let left = view.catalog.comments.of(Some(RightsTarget::Type(ty.id))).filter(|(target, _)| target.part_of() == Some(ty.id));
             out.extend(left.map(|(target, text)| comment_write(target, Some(text))));
         }
         CatalogChange::DropSchema(id) => out.push(clear(b'l', &[id.0.into()])),
         CatalogChange::Access(AccessChange::Role { was: Some(role), now: None }) => {
             out.push(comment_write(&CommentTarget::Role(role.id), None));
         }
-        CatalogChange::Database(DatabaseChange { was: Some(database), now: None }) => out.push(clear(b'l', &[database.id.0.into()])),
+        CatalogChange::Database(DatabaseChange { was: Some(database), now: None }) => {
+            out.push(comment_write(&CommentTarget::Database(database.id), None))
+        }
         CatalogChange::CreateSchema(_)
         | CatalogChange::RenameSchema { .. }
         | CatalogChange::CreateTable(_)
@@ -445,7 +454,9 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError
             r::Record::Change(change) => {
                 let change = change.try_into().map_err(damaged)?;
                 match &change {
-                    Change::SegmentAdded(segment) => loading.place(&key, segment)?,
+                    Change::SegmentAdded(segment) => {
+                        loading.place(&key, segment)?;
+                    }
                     Change::RowsDeleted { table, rows } => {
                         index.dirty.entry(*table).or_default().extend(rows.chunks());
                     }
@@ -458,12 +469,13 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError
                 changes.push(Change::RowsDeleted { table: TableId(deleted.table), rows });
             }
             r::Record::Segment(segment) => loading.description(segment.try_into().map_err(damaged)?),
-            r::Record::Named(segment) => changes.push(Change::SegmentAdded(loading.named(&key, SegmentId(segment))?)),
+            r::Record::Named(segment) => changes.push(loading.named(&key, SegmentId(segment))?),
             r::Record::Retired(retired) => loading.left(&retired),
+            r::Record::Loss(_) => {}
             other => records.push(load_record(other)?),
         }
     }
-    index.manifests = loading.manifests;
+    index.manifests = loading.finish();
     Ok((State::load(&changes, records), index))
 }
 
@@ -497,7 +509,12 @@ fn load_record(record: r::Record) -> Result<Record, LoadError> {
             let rows = decode_rows(&p.rows, "purged.rows").map_err(damaged)?;
             Record::Purged { lsn: Lsn(p.lsn), table: TableId(p.table), rows }
         }
-        r::Record::Change(_) | r::Record::Deleted(_) | r::Record::Retired(_) | r::Record::Segment(_) | r::Record::Named(_) => {
+        r::Record::Change(_)
+        | r::Record::Deleted(_)
+        | r::Record::Retired(_)
+        | r::Record::Segment(_)
+        | r::Record::Named(_)
+        | r::Record::Loss(_) => {
             return Err(LoadError::Damaged("a change among records"));
         }
     })

@@ -15,11 +15,16 @@ const LEASE: Duration = Duration::from_secs(60);
 /// Of the disk, this share must be free for old rows to be kept for readers: commits need it more.
 const FREE_SHARE: u64 = 8;
 
+/// The id of the Iceberg publisher, which needs old objects and no old delta rows. The ids of other readers are random.
+pub(crate) const PUBLISHER: u128 = 0;
+
 /// Which snapshots they are.
 pub(crate) struct Readers {
     by_id: Mutex<HashMap<u128, Reader>>,
     /// Nobody reads longer: a transaction that was forgotten keeps what it saw for no more.
     longest: Duration,
+    /// A reader may begin so far back.
+    history: Duration,
     /// What was said earlier was not heard.
     listening_since: Instant,
 }
@@ -38,7 +43,12 @@ pub(crate) struct Reader {
 
 impl Readers {
     pub(crate) fn new(longest: Duration) -> Readers {
-        Readers { by_id: Mutex::default(), longest, listening_since: clock::now() }
+        Readers { by_id: Mutex::default(), longest, history: Duration::ZERO, listening_since: clock::now() }
+    }
+
+    /// With readers of earlier points.
+    pub(crate) fn with_history(self, history: Duration) -> Readers {
+        Readers { history, ..self }
     }
 
     /// A compute node reads at this snapshot and later ones.
@@ -66,10 +76,19 @@ impl Readers {
         self.need_at(lsn, age, clock::now())
     }
 
+    /// Likewise of objects, which are still there for a reader that begins at the end of the history.
+    pub(crate) fn need_objects(&self, lsn: Lsn, age: Duration) -> bool {
+        let beyond = age.saturating_sub(self.history);
+        let is_published = self.by_id.lock().get(&PUBLISHER).is_some_and(|known| known.oldest < lsn && clock::since(known.said) < LEASE);
+        self.need(lsn, age) || self.need(lsn, beyond) || is_published && beyond < self.longest
+    }
+
     fn need_at(&self, lsn: Lsn, age: Duration, now: Instant) -> bool {
         let listening = now.saturating_duration_since(self.listening_since);
         let may_be_unheard = age > listening && listening < LEASE;
-        age < self.longest && (may_be_unheard || self.by_id.lock().values().any(|known| known.oldest < lsn && now - known.said < LEASE))
+        age < self.longest
+            && (may_be_unheard
+                || self.by_id.lock().iter().any(|(id, known)| *id != PUBLISHER && known.oldest < lsn && now - known.said < LEASE))
     }
 
     /// Those who read now.

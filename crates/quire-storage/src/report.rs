@@ -1,12 +1,13 @@
 //! What a node knows of itself, as metrics: positions in the log, room on the disk, and the sizes that sealing, compaction and garbage
 //! collection keep within bounds.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::{Shutdown, clock};
-use quire_types::{TableView, View};
+use quire_types::{SegmentId, TableView, View};
 
 use crate::archive::upload::Archived;
 use crate::compact::choose::{deleted_at_most, is_small};
@@ -46,20 +47,23 @@ impl Sizes {
     /// What the view has.
     pub(crate) fn of(view: &View) -> Sizes {
         let mut sizes = Sizes::default();
-        view.tables.values().for_each(|rows| sizes.add(rows));
+        let mut seen = HashSet::new();
+        view.tables.values().for_each(|rows| sizes.add(rows, &mut seen));
         sizes
     }
 
-    fn add(&mut self, rows: &TableView) {
+    /// A shared segment counts for the first table that has it.
+    fn add(&mut self, rows: &TableView, seen: &mut HashSet<SegmentId>) {
         self.delta_rows += rows.delta.rows();
         self.delta_bytes += rows.delta.bytes();
         self.delta_batches += rows.delta.len() as u64;
         self.delta_rows_largest = self.delta_rows_largest.max(rows.delta.rows());
-        self.segments += rows.segments.len() as u64;
-        self.small_segments += rows.segments.iter().filter(|s| is_small(s)).count() as u64;
+
         self.deleted_rows += rows.deleted.len();
         let (mut stored, mut bytes, mut deleted) = (0, 0, 0);
-        for segment in rows.segments.iter() {
+        for segment in rows.segments.iter().filter(|segment| seen.insert(segment.id)) {
+            self.segments += 1;
+            self.small_segments += u64::from(is_small(segment));
             stored += segment.rows;
             bytes += segment.bytes;
             deleted += deleted_at_most(segment, &rows.deleted);

@@ -3,7 +3,7 @@
 //! From level 5 on the state of the log has them too, so that a node that starts knows them all, and an entry of the log gives them up: nobody
 //! removes what others may still read. Before, each node knows what it has seen leave since it started.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -78,7 +78,7 @@ impl RetiredSegments {
     /// Up to where what left did so `retention` ago or longer, and not after `archived`, and nobody reads it: a restore may need the rest.
     pub(crate) fn due(&self, retention: Duration, archived: Lsn) -> Option<Horizon> {
         let inner = self.inner.lock();
-        let is_due = |r: &&Retired| age(r.at) >= retention && r.lsn <= archived && !self.readers.need(r.lsn, age(r.at));
+        let is_due = |r: &&Retired| age(r.at) >= retention && r.lsn <= archived && !self.readers.need_objects(r.lsn, age(r.at));
         inner.waiting.iter().take_while(is_due).last().map(|r| Horizon { lsn: r.lsn, at: r.at })
     }
 
@@ -99,6 +99,14 @@ impl RetiredSegments {
     /// Puts one back that could not be removed; it is tried again next time.
     pub(crate) fn put_back(&self, retired: Retired) {
         self.inner.lock().given_up.push(retired);
+    }
+
+    /// Takes those out of `due` that a clone has brought back, and that have left again since.
+    pub(crate) fn spare_waiting(&self, due: &mut BTreeMap<String, Retired>) {
+        let inner = self.inner.lock();
+        for later in inner.waiting.iter().chain(&inner.given_up) {
+            due.remove(&later.key);
+        }
     }
 
     /// The objects that wait.

@@ -5,11 +5,12 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
+use imbl::OrdMap;
 
 use crate::{
-    Access, AccessChange, ColumnId, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, Datum, FunctionChange, IndexForm, Inheritance,
-    RowSecurity, SchemaId, SequenceDef, SequencePosition, SqlType, TableId, TriggerChange, TriggerDef, TypeChange, TypeId, UserFunctions,
-    UserTypes, database::INITIAL, sql_type::FIELD_COLUMN_ID,
+    Access, AccessChange, ColumnId, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, Datum, FunctionChange, GroupedMap, IndexForm,
+    Inheritance, RightsTarget, RowSecurity, SchemaId, SequenceDef, SequencePosition, SqlType, TableId, TriggerChange, TriggerDef,
+    TypeChange, TypeId, UserFunctions, UserTypes, database::INITIAL, sql_type::FIELD_COLUMN_ID,
 };
 
 /// The schema that exists from the start; its id is Postgres' oid of `public`.
@@ -23,23 +24,23 @@ pub struct Catalog {
     /// The database whose sessions see this; the first also where all definitions are here: see [`Catalog::of_database`].
     pub database: DatabaseId,
     /// Schemas by id.
-    pub schemas: BTreeMap<SchemaId, Arc<SchemaDef>>,
+    pub schemas: GroupedMap<SchemaId, Arc<SchemaDef>>,
     /// Tables by id.
-    pub tables: BTreeMap<TableId, Arc<TableDef>>,
+    pub tables: GroupedMap<TableId, Arc<TableDef>>,
     /// Views by id; ids are shared with tables.
-    pub views: BTreeMap<TableId, Arc<ViewDef>>,
+    pub views: GroupedMap<TableId, Arc<ViewDef>>,
     /// Sequences by id; ids are shared with tables.
-    pub sequences: BTreeMap<TableId, Arc<SequenceDef>>,
+    pub sequences: GroupedMap<TableId, Arc<SequenceDef>>,
     /// Types that users define. Who keeps what was made with them asks whether they are these still.
     pub types: Arc<UserTypes>,
     /// Functions that users define. Likewise.
     pub functions: Arc<UserFunctions>,
     /// Triggers by their table or view and their name; see [`Catalog::triggers_on`].
-    pub triggers: BTreeMap<(TableId, String), Arc<TriggerDef>>,
+    pub triggers: GroupedMap<(TableId, String), Arc<TriggerDef>>,
     /// Extensions that CREATE EXTENSION added to databases, and the schemas that they are in.
-    pub extensions: BTreeMap<(DatabaseId, String), SchemaId>,
+    pub extensions: OrdMap<(DatabaseId, String), SchemaId>,
     /// COMMENT ON: texts by what they are about, which is there.
-    pub comments: BTreeMap<CommentTarget, Arc<str>>,
+    pub comments: GroupedMap<CommentTarget, Arc<str>>,
     /// Roles, and who may do what.
     pub access: Access,
     names: TableNames,
@@ -401,22 +402,22 @@ impl Catalog {
             names
         });
         let known = names.get(name).into_iter().flatten().filter_map(|id| self.tables.get(id)).find(is_it);
-        known.or_else(|| self.tables.values().find(is_it))
+        known.or_else(|| self.tables.values_of(schema).find(is_it))
     }
 
     /// The view with this name in this schema.
     pub fn view_by_name(&self, schema: SchemaId, name: &str) -> Option<&Arc<ViewDef>> {
-        self.views.values().find(|v| v.schema == schema && v.name == name)
+        self.views.values_of(schema).find(|v| v.name == name)
     }
 
     /// The sequence with this name in this schema.
     pub fn sequence_by_name(&self, schema: SchemaId, name: &str) -> Option<&Arc<SequenceDef>> {
-        self.sequences.values().find(|s| s.schema == schema && s.name == name)
+        self.sequences.values_of(schema).find(|s| s.name == name)
     }
 
     /// The index with this name in this schema, be it a constraint's or not: its table, and its ordinal among the constraints.
     pub fn index_by_name(&self, schema: SchemaId, name: &str) -> Option<(&Arc<TableDef>, u32)> {
-        self.tables.values().filter(|t| t.schema == schema).find_map(|table| {
+        self.tables.values_of(schema).find_map(|table| {
             let (ordinal, ..) = table.indexes().find(|(_, index, _)| *index == name)?;
             Some((table, ordinal))
         })
@@ -424,7 +425,7 @@ impl Catalog {
 
     /// True when a table, view or sequence of the schema has this name: what a query may read.
     pub fn has_relation(&self, schema: SchemaId, name: &str) -> bool {
-        self.table_by_name(schema, name).is_some()
+        self.tables.values_of(schema).any(|table| table.name == name)
             || self.view_by_name(schema, name).is_some()
             || self.sequence_by_name(schema, name).is_some()
     }
@@ -482,8 +483,8 @@ impl Catalog {
                 self.sequences.insert(sequence.id, Arc::new(sequence.clone()));
             }
             CatalogChange::MoveSequence { id, to, .. } => {
-                if let Some(sequence) = self.sequences.get_mut(id) {
-                    Arc::make_mut(sequence).position = *to;
+                if let Some(sequence) = self.sequences.get(id).cloned() {
+                    self.sequences.insert(*id, Arc::new(SequenceDef { position: *to, ..sequence.as_ref().clone() }));
                 }
             }
             CatalogChange::DropSequence(id) => {
@@ -517,10 +518,10 @@ impl Catalog {
                 change.id().and_then(|id| self.databases.remove(&id));
             }
         }
-        if change.takes_away() {
-            self.forget_triggers();
-            self.forget_comments();
-            self.forget_rights();
+        if let Some(object) = change.takes_from() {
+            self.forget_triggers(object);
+            self.forget_comments(object);
+            self.forget_rights(object);
         }
     }
 }
@@ -549,19 +550,18 @@ impl CatalogChange {
         }
     }
 
-    /// Whether something may be gone after it that had a comment: an object, a column, a constraint.
-    fn takes_away(&self) -> bool {
+    /// The object that is gone after it, or may have lost a part that had comments or rights: a column, a constraint.
+    fn takes_from(&self) -> Option<RightsTarget> {
         match self {
-            CatalogChange::DropSchema(_)
-            | CatalogChange::ReplaceTable(_)
+            CatalogChange::DropSchema(id) => Some(RightsTarget::Schema(*id)),
+            CatalogChange::ReplaceTable(_)
             | CatalogChange::DropTable { .. }
             | CatalogChange::DropView(_)
-            | CatalogChange::DropSequence(_) => true,
-            // A new version may lack a part.
-            CatalogChange::Type(change) => change.was.is_some(),
-            CatalogChange::Function(change) => change.now.is_none(),
-            CatalogChange::Trigger(change) => change.now.is_none(),
-            CatalogChange::Database(change) => change.now.is_none(),
+            | CatalogChange::DropSequence(_)
+            | CatalogChange::Trigger(_) => self.relation().map(RightsTarget::Relation),
+            CatalogChange::Type(change) => change.was.as_ref().map(|ty| RightsTarget::Type(ty.id)),
+            CatalogChange::Function(change) => change.was.as_ref().map(|function| RightsTarget::Function(function.id)),
+            CatalogChange::Database(change) => change.was.as_ref().map(|database| RightsTarget::Database(database.id)),
             CatalogChange::CreateSchema(_)
             | CatalogChange::RenameSchema { .. }
             | CatalogChange::CreateTable(_)
@@ -571,7 +571,7 @@ impl CatalogChange {
             | CatalogChange::MoveSequence { .. }
             | CatalogChange::SetComment { .. }
             | CatalogChange::Extension { .. }
-            | CatalogChange::Access(_) => false,
+            | CatalogChange::Access(_) => None,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, ColumnId, DatabaseId, FunctionId, RoleId, SchemaId, TableId, TypeId, TypeKind};
+use crate::{Catalog, ColumnId, DatabaseId, FunctionId, RightsTarget, RoleId, SchemaId, TableId, TypeId, TypeKind};
 
 /// What a comment is about. Constraints and indexes have no ids; who renames one says its comment again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,13 +99,14 @@ impl Catalog {
 
     /// Comments on a table, view or sequence, and on what belongs to it.
     pub fn comments_on(&self, relation: TableId) -> impl Iterator<Item = (&CommentTarget, &Arc<str>)> {
-        self.comments.iter().filter(move |(target, _)| target.relation() == Some(relation))
+        self.comments.of(Some(RightsTarget::Relation(relation)))
     }
 
-    /// Drops the comments on what is gone.
-    pub(crate) fn forget_comments(&mut self) {
-        let mut comments = std::mem::take(&mut self.comments);
-        comments.retain(|target, _| self.has(target));
-        self.comments = comments;
+    /// Drops the comments on what is gone of an object.
+    pub(crate) fn forget_comments(&mut self, object: RightsTarget) {
+        let group = Some(object).filter(|object| !matches!(object, RightsTarget::Database(_)));
+        let gone: Vec<CommentTarget> =
+            self.comments.of(group).map(|(target, _)| target).filter(|target| !self.has(target)).cloned().collect();
+        gone.into_iter().for_each(|target| self.comments.set(target, None));
     }
 }

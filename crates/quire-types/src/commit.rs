@@ -1,5 +1,7 @@
 //! A commit as the log gets it, and its outcomes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::{CatalogChange, Lsn, Need, Notification, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId, WriteCheckedAt};
@@ -56,7 +58,8 @@ pub const COMMIT_BYTES_MAX: usize = 48 << 20;
 impl Commit {
     /// What it brings into the log and into memory but for its segments: rows, ids of rows, hashes of keys, and notifications.
     pub fn bytes(&self) -> usize {
-        let deleted = |w: &TableWrite| w.deletes.len() + (w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
+        let shared = |w: &TableWrite| w.share.as_ref().map_or(0, |share| share.deleted.words());
+        let deleted = |w: &TableWrite| w.deletes.len() + (shared(w) + w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
         let written: usize = self.writes.iter().map(|w| w.rows.len() + deleted(w) * 8 + w.keys.len() * 12).sum();
         let rows_read = |r: &TableRead| r.rows.len() + r.locked.len() + r.shared.len();
         let told: usize = self.notifications.iter().map(Notification::bytes).sum();
@@ -121,6 +124,42 @@ pub struct TableWrite {
     pub unwritten: bool,
     /// For the parts that were not checked at the snapshot: "since" means since these LSNs.
     pub checked_at: WriteCheckedAt,
+    /// The segments of another table with which this new table begins. From level 8 on.
+    pub share: Option<Box<Share>>,
+}
+
+/// The sealed rows of a table at one LSN, for its clone. The rows keep their ids.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Share {
+    /// The source, which may have been dropped.
+    pub from: TableId,
+    /// The LSN at which the source had these segments. They stay in the object store until the horizon has passed it.
+    pub as_of: Lsn,
+    /// The source's manifest.
+    pub segments: Vec<SharedSegment>,
+    /// The deleted rows of these segments.
+    pub deleted: RowSet,
+    /// The clone's own rows begin here.
+    pub next_row_id: RowId,
+}
+
+/// A segment that a clone shares.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SharedSegment {
+    /// The source must still have it.
+    Named(SegmentId),
+    /// The source need not.
+    Described(Arc<SegmentMeta>),
+}
+
+impl SharedSegment {
+    /// The segment's id.
+    pub fn id(&self) -> SegmentId {
+        match self {
+            SharedSegment::Named(id) => *id,
+            SharedSegment::Described(segment) => segment.id,
+        }
+    }
 }
 
 /// A claim on one unique key value.
@@ -247,7 +286,7 @@ impl TableWrite {
     /// Whether it says no more than that foreign keys point at the table.
     pub fn only_references(&self) -> bool {
         let changes_rows = self.truncate || self.row_count > 0 || !self.segments.is_empty() || self.deletes_rows();
-        !changes_rows && self.keys.is_empty() && !self.all_keys && !self.unwritten
+        !changes_rows && self.keys.is_empty() && !self.all_keys && !self.unwritten && self.share.is_none()
     }
 
     /// The ids of the segments this write brings.

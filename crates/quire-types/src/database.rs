@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, DEFAULT_SCHEMA, DatabaseId, SchemaDef, SchemaId, UserFunctions, UserTypes};
+use crate::{Catalog, DEFAULT_SCHEMA, DatabaseId, Lsn, RightsTarget, SchemaDef, SchemaId, TableId, UserFunctions, UserTypes};
 
 /// The database that is there for users' objects.
 pub const FIRST_DATABASE: (DatabaseId, &str) = (DatabaseId(0), "quire");
@@ -15,6 +15,9 @@ pub const TEMPLATE_DATABASE: (DatabaseId, &str) = (DatabaseId(16_381), "template
 pub(crate) const INITIAL: [((DatabaseId, &str), SchemaId); 3] =
     [(FIRST_DATABASE, DEFAULT_SCHEMA.0), (POSTGRES, SchemaId(16_380)), (TEMPLATE_DATABASE, SchemaId(16_379))];
 
+/// The setting of a database whose tables are published as Iceberg tables.
+pub const ICEBERG_SETTING: &str = "quire.iceberg";
+
 /// A database: schemas of its own, with what is in them. Roles belong to all databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseDef {
@@ -26,6 +29,10 @@ pub struct DatabaseDef {
     pub connection_limit: Option<u32>,
     /// ALTER DATABASE … SET: parameters that its sessions begin with.
     pub settings: Vec<(String, String)>,
+    /// IS_TEMPLATE: every role that may create databases may branch it.
+    pub is_template: bool,
+    /// Of a branch, for people: the name that its source had, and the LSN as of which it was made.
+    pub origin: Option<(String, Lsn)>,
 }
 
 /// A database that is new, changed or gone: as it was, which it must still be, and as it is then.
@@ -40,7 +47,12 @@ pub struct DatabaseChange {
 impl DatabaseDef {
     /// One of which nothing else is said.
     pub fn new(id: DatabaseId, name: &str) -> DatabaseDef {
-        DatabaseDef { id, name: name.to_string(), connection_limit: None, settings: vec![] }
+        DatabaseDef { id, name: name.to_string(), connection_limit: None, settings: vec![], is_template: false, origin: None }
+    }
+
+    /// Whether its tables are published as Iceberg tables.
+    pub fn is_published(&self) -> bool {
+        self.settings.iter().any(|(name, value)| name == ICEBERG_SETTING && value == "on")
     }
 }
 
@@ -69,30 +81,37 @@ impl Catalog {
 
     /// The schema with this name in a database.
     pub fn schema_in(&self, database: DatabaseId, name: &str) -> Option<&Arc<SchemaDef>> {
-        self.schemas.values().find(|schema| schema.database == database && schema.name == name)
+        self.schemas.values_of(database).find(|schema| schema.name == name)
     }
 
     /// What the sessions of a database see: its own definitions, all databases, and all roles.
     pub fn of_database(&self, id: DatabaseId) -> Catalog {
         let mut own = self.clone();
         own.database = id;
-        own.schemas.retain(|_, schema| schema.database == id);
-        let schemas = own.schemas.clone();
-        let is_own = |schema: &SchemaId| schemas.contains_key(schema);
-        own.tables.retain(|_, table| is_own(&table.schema));
-        own.views.retain(|_, view| is_own(&view.schema));
-        own.sequences.retain(|_, sequence| is_own(&sequence.schema));
-        if !own.types.0.values().all(|ty| is_own(&ty.schema)) {
-            own.types =
-                Arc::new(UserTypes(own.types.0.iter().filter(|(_, ty)| is_own(&ty.schema)).map(|(id, ty)| (*id, ty.clone())).collect()));
-        }
-        if !own.functions.0.values().all(|function| is_own(&function.schema)) {
-            let functions = own.functions.0.iter().filter(|(_, function)| is_own(&function.schema));
-            own.functions = Arc::new(UserFunctions(functions.map(|(id, function)| (*id, function.clone())).collect()));
-        }
-        own.forget_triggers();
-        own.forget_comments();
+        own.schemas = self.schemas.only([id].into_iter());
+        let schemas = || self.schemas.of(id).map(|(schema, _)| *schema);
+        own.tables = self.tables.only(schemas());
+        own.views = self.views.only(schemas());
+        own.sequences = self.sequences.only(schemas());
+        own.types = Arc::new(UserTypes(self.types.0.only(schemas())));
+        own.functions = Arc::new(UserFunctions(self.functions.0.only(schemas())));
+        own.triggers = self.triggers.only(own.tables.keys().chain(own.views.keys()).copied());
+        own.comments = self.comments.only(own.objects().map(Some).chain([None]));
         own
+    }
+
+    /// All schemas, relations, types and functions.
+    pub fn objects(&self) -> impl Iterator<Item = RightsTarget> {
+        let schemas = self.schemas.keys().copied().map(RightsTarget::Schema);
+        let relations = self.tables.keys().chain(self.views.keys()).chain(self.sequences.keys()).copied().map(RightsTarget::Relation);
+        let types = self.types.0.keys().copied().map(RightsTarget::Type);
+        schemas.chain(relations).chain(types).chain(self.functions.0.keys().copied().map(RightsTarget::Function))
+    }
+
+    /// The schema of a table, view or sequence.
+    pub fn schema_of(&self, id: TableId) -> Option<SchemaId> {
+        let of_table = self.tables.get(&id).map(|table| table.schema);
+        of_table.or_else(|| Some(self.views.get(&id)?.schema)).or_else(|| Some(self.sequences.get(&id)?.schema))
     }
 
     /// The schema that an extension of this database is in.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::Catalog;
+use crate::{Catalog, TableDef, ViewDef};
 
 impl Catalog {
     /// Definitions as they were, for who reads an earlier point: what he may read of it is decided by the rights and policies of now. What is gone
@@ -10,14 +10,14 @@ impl Catalog {
     pub fn with_rights_of(&self, now: &Catalog) -> Catalog {
         let mut earlier = self.clone();
         earlier.access = now.access.clone();
-        for (id, table) in &mut earlier.tables {
+        for (id, table) in self.tables.iter() {
             if let Some(now) = now.tables.get(id).filter(|now| now.row_security != table.row_security) {
-                Arc::make_mut(table).row_security = now.row_security.clone();
+                earlier.tables.insert(*id, Arc::new(TableDef { row_security: now.row_security.clone(), ..table.as_ref().clone() }));
             }
         }
-        for (id, view) in &mut earlier.views {
+        for (id, view) in self.views.iter() {
             if let Some(now) = now.views.get(id).filter(|now| now.options != view.options) {
-                Arc::make_mut(view).options = now.options;
+                earlier.views.insert(*id, Arc::new(ViewDef { options: now.options, ..view.as_ref().clone() }));
             }
         }
         earlier

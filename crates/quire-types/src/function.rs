@@ -1,9 +1,8 @@
 //! Definitions of functions, procedures, aggregates and triggers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::{Catalog, FunctionId, SchemaId, SqlType, TableId, TypeId, ViewRead};
+use crate::{Catalog, FunctionId, GroupedMap, RightsTarget, SchemaId, SqlType, TableId, TypeId, ViewRead};
 
 /// A function, procedure or aggregate that users define.
 #[derive(Clone, Debug, PartialEq)]
@@ -222,7 +221,7 @@ pub struct TriggerChange {
 
 /// The functions that users define, by id.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct UserFunctions(pub BTreeMap<FunctionId, Arc<FunctionDef>>);
+pub struct UserFunctions(pub GroupedMap<FunctionId, Arc<FunctionDef>>);
 
 impl FunctionType {
     /// `void`
@@ -344,12 +343,12 @@ impl UserFunctions {
 
     /// Those with this name in this schema.
     pub fn named<'a>(&'a self, schema: SchemaId, name: &'a str) -> impl Iterator<Item = &'a Arc<FunctionDef>> {
-        self.0.values().filter(move |function| function.schema == schema && function.name == name)
+        self.0.values_of(schema).filter(move |function| function.name == name)
     }
 
     /// The one with this name in this schema that takes these types.
     pub fn with_signature(&self, schema: SchemaId, name: &str, signature: &[FunctionType]) -> Option<&Arc<FunctionDef>> {
-        self.0.values().find(|function| function.schema == schema && function.name == name && function.signature() == signature)
+        self.0.values_of(schema).find(|function| function.name == name && function.signature() == signature)
     }
 }
 
@@ -370,7 +369,7 @@ impl TriggerChange {
 impl Catalog {
     /// The triggers on a table or view, in the order of their names, in which they fire.
     pub fn triggers_on(&self, table: TableId) -> impl Iterator<Item = &Arc<TriggerDef>> {
-        self.triggers.range((table, String::new())..).take_while(move |((of, _), _)| *of == table).map(|(_, trigger)| trigger)
+        self.triggers.values_of(table)
     }
 
     pub(crate) fn change_function(&mut self, change: &FunctionChange) {
@@ -382,11 +381,13 @@ impl Catalog {
         };
     }
 
-    /// Drops the triggers of tables and views that are gone.
-    pub(crate) fn forget_triggers(&mut self) {
-        let mut triggers = std::mem::take(&mut self.triggers);
-        triggers.retain(|(table, _), _| self.id_taken(*table));
-        self.triggers = triggers;
+    /// Drops the triggers of a table or view if that is gone.
+    pub(crate) fn forget_triggers(&mut self, object: RightsTarget) {
+        if let RightsTarget::Relation(id) = object
+            && !self.id_taken(id)
+        {
+            self.triggers.clone().of(id).for_each(|(key, _)| self.triggers.set(key.clone(), None));
+        }
     }
 
     pub(crate) fn change_trigger(&mut self, change: &TriggerChange) {

@@ -46,6 +46,9 @@ pub use own_bytes::{
 mod range;
 pub use range::{RangeOver, is_range, range_bytes, range_column};
 
+mod grouped_map;
+pub use grouped_map::{GroupedKey, GroupedMap};
+
 mod catalog;
 pub use catalog::{
     Catalog, CatalogChange, ColumnDef, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, Deferrable, Generated, MadeSchemas,
@@ -53,7 +56,7 @@ pub use catalog::{
 };
 
 mod database;
-pub use database::{DatabaseChange, DatabaseDef, FIRST_DATABASE, TEMPLATE_DATABASE};
+pub use database::{DatabaseChange, DatabaseDef, FIRST_DATABASE, ICEBERG_SETTING, TEMPLATE_DATABASE};
 
 mod user_type;
 pub use user_type::{AttributeDef, DomainDef, RangeDef, TypeChange, TypeDef, TypeKind, UserTypes, domain_named, row_types_named_in};
@@ -92,7 +95,9 @@ mod manifest;
 pub use manifest::{ColumnStats, PageMeta, RowGroupMeta, RowIds, SegmentMeta};
 
 mod commit;
-pub use commit::{COMMIT_BYTES_MAX, Commit, Compact, Isolation, KeyAssert, LogEntry, Outcome, Seal, TableRead, TableWrite};
+pub use commit::{
+    COMMIT_BYTES_MAX, Commit, Compact, Isolation, KeyAssert, LogEntry, Outcome, Seal, Share, SharedSegment, TableRead, TableWrite,
+};
 
 mod checked_at;
 pub use checked_at::{EarlierVersions, RowsCheckedAt, WriteCheckedAt};
@@ -117,6 +122,12 @@ pub use delta::{Delta, DeltaMeta};
 
 mod view;
 pub use view::{Change, Manifest, Segments, TableView, View};
+
+mod history;
+pub use history::{Event, EventKind, Named};
+
+mod publication;
+pub use publication::Publication;
 
 mod page_source;
 pub use page_source::{PageError, PageRead, PageSource};

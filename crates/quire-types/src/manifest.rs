@@ -19,7 +19,7 @@ pub enum RowIds {
 pub struct SegmentMeta {
     /// The segment.
     pub id: SegmentId,
-    /// The table whose rows it holds.
+    /// The table for which it was written, part of the object's name. Clones of that table have the segment too.
     pub table: TableId,
     /// The Raft term known to the writer, part of the object's name.
     pub term: Term,

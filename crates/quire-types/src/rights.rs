@@ -400,16 +400,17 @@ impl Catalog {
         }
     }
 
-    /// Drops owners and grants of what is gone.
-    pub(crate) fn forget_rights(&mut self) {
-        if self.access.owners.is_empty() && self.access.grants.is_empty() && self.access.defaults.is_empty() {
-            return;
+    /// Drops owners, grants and default privileges of what is gone of an object.
+    pub(crate) fn forget_rights(&mut self, object: RightsTarget) {
+        let targets = self.access.owners.of(object).map(|(of, _)| *of).chain(self.access.grants.of(object).map(|(on, _)| *on));
+        for gone in targets.filter(|target| !self.has_target(*target)).collect::<Vec<_>>() {
+            self.access.owners.remove(&gone);
+            self.access.grants.remove(&gone);
         }
-        let mut access = std::mem::take(&mut self.access);
-        access.owners.retain(|target, _| self.has_target(*target));
-        access.grants.retain(|target, _| self.has_target(*target));
-        access.defaults.retain(|of, _| of.schema.is_none_or(|schema| self.schemas.contains_key(&schema)));
-        access.defaults.retain(|of, _| of.database.is_none_or(|database| self.databases.contains_key(&database)));
-        self.access = access;
+        if !self.has_target(object) {
+            self.access
+                .defaults
+                .retain(|of, _| ![of.schema.map(RightsTarget::Schema), of.database.map(RightsTarget::Database)].contains(&Some(object)));
+        }
     }
 }

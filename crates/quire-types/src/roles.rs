@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::{DatabaseId, Grant, ObjectKind, RightsTarget, RoleId, SchemaId, TableId};
+use crate::{DatabaseId, Grant, GroupedMap, ObjectKind, RightsTarget, RoleId, SchemaId, TableId};
 
 /// The role that is there from the start: a superuser, and the owner of all that has no other. Its id is Postgres' oid of such a role.
 pub const FIRST_ROLE: (RoleId, &str) = (RoleId(10), "quire");
@@ -95,9 +95,9 @@ pub struct Access {
     /// Memberships, by the group and its member.
     pub members: BTreeMap<(RoleId, RoleId), Membership>,
     /// Owners. What is not here is the first role's.
-    pub owners: BTreeMap<RightsTarget, RoleId>,
+    pub owners: GroupedMap<RightsTarget, RoleId>,
     /// What GRANT and REVOKE have made of the rights on something. What is not here has the rights that such things begin with.
-    pub grants: BTreeMap<RightsTarget, Arc<[Grant]>>,
+    pub grants: GroupedMap<RightsTarget, Arc<[Grant]>>,
     /// ALTER DEFAULT PRIVILEGES.
     pub defaults: BTreeMap<DefaultsFor, Arc<[Grant]>>,
 }
@@ -282,8 +282,8 @@ impl Access {
                 }
             }
             AccessChange::Member { group, member, now, .. } => set(&mut self.members, (*group, *member), now.as_ref()),
-            AccessChange::Owner { of, now, .. } => set(&mut self.owners, *of, Some(now).filter(|now| **now != FIRST_ROLE.0)),
-            AccessChange::Grants { on, now, .. } => set(&mut self.grants, *on, now.as_ref()),
+            AccessChange::Owner { of, now, .. } => self.owners.set(*of, Some(*now).filter(|now| *now != FIRST_ROLE.0)),
+            AccessChange::Grants { on, now, .. } => self.grants.set(*on, now.clone()),
             AccessChange::Defaults { of, now, .. } => set(&mut self.defaults, *of, now.as_ref()),
         }
     }

@@ -1,12 +1,12 @@
 //! Definitions of enums, domains, composite types and ranges.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+
 use std::sync::Arc;
 
 use crate::range::{MULTIRANGE, RANGE};
 use crate::sql_type::{COMPOSITE, ENUM};
-use crate::{Catalog, Element, RangeOver, SchemaId, SqlType, TableId, TypeId};
+use crate::{Catalog, Element, GroupedMap, RangeOver, SchemaId, SqlType, TableId, TypeId};
 
 /// A type that users define.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ pub struct TypeChange {
 
 /// The types that users define, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UserTypes(pub BTreeMap<TypeId, Arc<TypeDef>>);
+pub struct UserTypes(pub GroupedMap<TypeId, Arc<TypeDef>>);
 
 impl TypeId {
     /// `record`: rows of no declared type.
@@ -185,7 +185,7 @@ impl UserTypes {
 
     /// The type with this name in this schema.
     pub fn named(&self, schema: SchemaId, name: &str) -> Option<&Arc<TypeDef>> {
-        self.0.values().find(|ty| ty.schema == schema && ty.name == name)
+        self.0.values_of(schema).find(|ty| ty.name == name)
     }
 
     /// A domain and those that it is over, the innermost first.
@@ -312,6 +312,24 @@ impl Catalog {
     }
 }
 
+impl SqlType {
+    /// The same type with other ids for the types that users define.
+    pub fn with_ids(self, new: &impl Fn(TypeId) -> TypeId) -> SqlType {
+        let over = |over| match over {
+            RangeOver::User { range, element } => RangeOver::User { range: new(range), element: Element::kept(element.ty().with_ids(new)) },
+            built_in => built_in,
+        };
+        match self {
+            SqlType::Enum(id) => SqlType::Enum(new(id)),
+            SqlType::Composite(id) => SqlType::Composite(new(id)),
+            SqlType::Array(element) => element.ty().with_ids(new).array(),
+            SqlType::Range(range) => SqlType::Range(over(range)),
+            SqlType::Multirange(range) => SqlType::Multirange(over(range)),
+            other => other,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -319,7 +337,7 @@ mod tests {
     #[test]
     fn types_are_named_where_their_ids_stand() {
         let ty = TypeDef { id: TypeId(20_000), schema: SchemaId(1), name: "mood".into(), kind: TypeKind::Enum(vec![]) };
-        let types = UserTypes([(ty.id, Arc::new(ty))].into());
+        let types = UserTypes([(ty.id, Arc::new(ty))].into_iter().collect());
         let check = |text: &str, expected: Option<&str>| {
             assert_eq!(types.named_in(text, |ty| ty.name.clone()).as_deref(), expected, "{text}");
         };

@@ -1,5 +1,6 @@
 //! The state of the database at one LSN, and the changes that lead from one to the next.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -35,7 +36,23 @@ pub enum Change {
     },
     /// A segment joined the manifest.
     SegmentAdded(Arc<SegmentMeta>),
-    /// A segment left it.
+    /// A segment that another table has joined this table's manifest too.
+    SegmentShared {
+        /// The table.
+        table: TableId,
+        /// The other table.
+        from: TableId,
+        /// The segment.
+        segment: SegmentId,
+    },
+    /// A segment that was written for another table joined this table's manifest, with its description.
+    SegmentAdopted {
+        /// The table.
+        table: TableId,
+        /// The segment.
+        segment: Arc<SegmentMeta>,
+    },
+    /// A segment left the manifest.
     SegmentRemoved {
         /// The table.
         table: TableId,
@@ -65,10 +82,19 @@ pub enum Change {
     },
 }
 
+impl Change {
+    /// The change by which a described segment joins a table's manifest.
+    pub fn joined(table: TableId, segment: Arc<SegmentMeta>) -> Change {
+        if segment.table == table { Change::SegmentAdded(segment) } else { Change::SegmentAdopted { table, segment } }
+    }
+}
+
 /// A table's segments as whoever keeps a view knows them: storage nodes and scans with their descriptions, others perhaps by name only.
 pub trait Manifest: Clone + Default {
     /// One joins.
     fn add(&mut self, segment: &Arc<SegmentMeta>);
+    /// One of another manifest joins.
+    fn share(&mut self, from: &Self, segment: SegmentId);
     /// One leaves.
     fn remove(&mut self, segment: SegmentId);
     /// Rows in all of them.
@@ -81,6 +107,11 @@ pub type Segments = Vec<Arc<SegmentMeta>>;
 impl Manifest for Segments {
     fn add(&mut self, segment: &Arc<SegmentMeta>) {
         self.push(segment.clone());
+    }
+
+    fn share(&mut self, from: &Self, segment: SegmentId) {
+        // A clone gets the segments in their order, so the search mostly ends where it begins.
+        self.extend(from.iter().skip(self.len()).chain(from).find(|s| s.id == segment).cloned());
     }
 
     fn remove(&mut self, segment: SegmentId) {
@@ -171,6 +202,11 @@ impl<M: Manifest> View<M> {
             Change::DeltaAdded { table, delta } => self.table_mut(*table).delta.push(*delta),
             Change::DeltaSealed { table, first, end } => self.table_mut(*table).delta.remove(*first, *end),
             Change::SegmentAdded(segment) => Arc::make_mut(&mut self.table_mut(segment.table).segments).add(segment),
+            Change::SegmentShared { table, from, segment } => {
+                let from = self.tables.get(from).map(|rows| rows.segments.clone()).unwrap_or_default();
+                Arc::make_mut(&mut self.table_mut(*table).segments).share(&from, *segment);
+            }
+            Change::SegmentAdopted { table, segment } => Arc::make_mut(&mut self.table_mut(*table).segments).add(segment),
             Change::SegmentRemoved { table, segment } => {
                 Arc::make_mut(&mut self.table_mut(*table).segments).remove(*segment);
             }
@@ -189,8 +225,23 @@ impl View {
     /// The changes that make this view out of [`View::default`].
     pub fn dump(&self) -> Vec<Change> {
         let mut changes = self.outline();
-        changes.extend(self.tables.values().flat_map(|rows| rows.segments.iter().cloned().map(Change::SegmentAdded)));
+        let mut first_tables = HashMap::new();
+        changes.extend(self.places().map(|(table, segment)| match *first_tables.entry(segment.id).or_insert(table) {
+            from if from != table => Change::SegmentShared { table, from, segment: segment.id },
+            _ => Change::joined(table, segment.clone()),
+        }));
         changes
+    }
+
+    /// The entries of all manifests, table by table.
+    pub fn places(&self) -> impl Iterator<Item = (TableId, &Arc<SegmentMeta>)> {
+        self.tables.iter().flat_map(|(table, rows)| rows.segments.iter().map(|segment| (*table, segment)))
+    }
+
+    /// All segments, each once however many tables share it.
+    pub fn segments(&self) -> impl Iterator<Item = &Arc<SegmentMeta>> {
+        let mut seen = HashSet::new();
+        self.places().map(|(_, segment)| segment).filter(move |segment| seen.insert(segment.id))
     }
 }
 
@@ -204,7 +255,7 @@ impl<M: Manifest> View<M> {
         databases.for_each(|(id, now)| {
             catalog(CatalogChange::Database(DatabaseChange { was: initial.databases.get(id).cloned(), now: Some(now.clone()) }));
         });
-        initial.schemas.keys().filter(|id| !self.catalog.schemas.contains_key(id)).for_each(|id| catalog(CatalogChange::DropSchema(*id)));
+        initial.schemas.keys().filter(|id| !self.catalog.schemas.contains_key(*id)).for_each(|id| catalog(CatalogChange::DropSchema(*id)));
         self.catalog
             .schemas
             .values()

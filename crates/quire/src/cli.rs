@@ -33,6 +33,10 @@ pub(crate) enum Command {
     Proxy(Proxy),
     /// Make a storage node's data directory out of the object store alone
     Restore(Restore),
+    /// Make a table of CSV, TSV, JSON Lines or Parquet files, and load them in one transaction
+    Load(quire_import::LoadArgs),
+    /// Move a running PostgreSQL database into Quire, and follow its changes
+    Migrate(quire_import::MigrateArgs),
     /// TPC-H against any server that speaks the Postgres protocol
     Tpch(quire_bench::TpchArgs),
     /// Other benchmarks
@@ -150,8 +154,8 @@ pub(crate) struct Upkeep {
     /// How long old snapshots stay readable
     #[arg(long, env = "QUIRE_RETENTION", value_name = "TIME", default_value = "10m", value_parser = duration)]
     pub(crate) retention: Duration,
-    /// How far back any point can be read or restored; at least as far as --retention
-    #[arg(long, env = "QUIRE_HISTORY", value_name = "TIME", default_value = "0s", value_parser = duration)]
+    /// How far back any point can be read, branched or restored; at least as far as --retention
+    #[arg(long, env = "QUIRE_HISTORY", value_name = "TIME", default_value = "24h", value_parser = duration)]
     pub(crate) history: Duration,
     /// Longest transaction that loads rows; then its uploads are removed
     #[arg(long, env = "QUIRE_ORPHAN_AGE", value_name = "TIME", default_value = "24h", value_parser = duration)]
@@ -258,6 +262,9 @@ pub(crate) struct Serving {
     /// Serve the console on the HTTP port
     #[arg(long, env = "QUIRE_CONSOLE", default_value = "on")]
     pub(crate) console: Switch,
+    /// Serve the Iceberg REST catalog on the HTTP port; by default as --console
+    #[arg(long, env = "QUIRE_ICEBERG_CATALOG")]
+    pub(crate) iceberg_catalog: Option<Switch>,
 }
 
 /// How nodes know each other. All three or none; `quire admin certs` makes them.

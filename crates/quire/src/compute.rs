@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 
 use crate::cli::{Compute, ComputeMemory, Member, PeerPort, Serving, Switch};
 use crate::life::Signals;
-use crate::{allocator, certs, console, http, life};
+use crate::{allocator, certs, console, http, iceberg_catalog, life};
 
 pub(crate) mod access;
 
@@ -117,8 +117,11 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let pg = PgOptions { connections_max, startup_timeout: STARTUP_TIMEOUT, own_address: reachable(peer_address), proxy };
     let stop = Stop::default();
     let server = Server::new(engine.clone(), pg, access.clone(), stop.clone());
+    let pages = (serving.console == Switch::On).then(|| console::routes(server.clone(), access.clone()));
+    let has_catalog = serving.iceberg_catalog.unwrap_or(serving.console) == Switch::On;
+    let catalog = has_catalog.then(|| iceberg_catalog::routes(server.clone(), engine.clone(), access.clone()));
     let console =
-        (serving.console == Switch::On).then(|| http::Console { routes: console::routes(server.clone(), access.clone()), access });
+        pages.into_iter().chain(catalog).reduce(|pages, catalog| pages.merge(catalog)).map(|routes| http::Console { routes, access });
     let (reporting, steps) = (engine.clone(), stop.clone());
     let door = task::spawn("postgres port", async move {
         let stopping = stop_in_steps(&reporting, &steps, signals, linger, serving.drain_timeout);
@@ -199,7 +202,7 @@ impl ComputeNode {
         })
     }
 
-    /// Its console, unless that is turned off.
+    /// Its console and its Iceberg catalog, unless both are turned off.
     pub(crate) fn console(&self) -> Option<http::Console> {
         self.console.clone()
     }

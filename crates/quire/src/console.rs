@@ -48,6 +48,9 @@ const ACTIVITY: &str = "SELECT a.pid, a.usename, a.datname, a.application_name, 
     extract(epoch FROM clock_timestamp() - a.xact_start) * 1000 AS transaction_ms, pg_blocking_pids(a.pid) AS blocked_by, \
     s.node, s.node_group, s.proxy, s.pinned_by FROM pg_stat_activity a LEFT JOIN quire_sessions s ON s.pid = a.pid ORDER BY a.pid";
 
+/// Under a steady load small writes would push all else out.
+const HISTORY: &str = "SELECT * FROM quire_history ORDER BY event = 'write' AND deleted < 1000, lsn DESC LIMIT 500";
+
 struct Console {
     server: Server,
     access: Arc<Access>,
@@ -111,7 +114,7 @@ async fn call(
     (status, HEADERS, Json(body)).into_response()
 }
 
-fn status_of(sqlstate: &str) -> StatusCode {
+pub(crate) fn status_of(sqlstate: &str) -> StatusCode {
     match sqlstate {
         "28000" | "28P01" => StatusCode::UNAUTHORIZED,
         "42501" => StatusCode::FORBIDDEN,
@@ -122,19 +125,19 @@ fn status_of(sqlstate: &str) -> StatusCode {
     }
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
 /// Programs other than browsers send neither header.
-fn is_same_origin(headers: &HeaderMap) -> bool {
+pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
     let is_host = |origin: &str| origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(headers, "host"));
     text(headers, "origin").is_none_or(is_host) && text(headers, "sec-fetch-site").is_none_or(|site| site == "same-origin")
 }
 
 /// Whether the browser is on this machine, and has named it by an address. Another site can make its own name lead to this machine, and
 /// a web server on this machine can pass on the calls of anybody.
-fn is_local(browser: Browser, headers: &HeaderMap) -> bool {
+pub(crate) fn is_local(browser: Browser, headers: &HeaderMap) -> bool {
     let host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
     let is_address = host.is_some_and(|host| host.host() == "localhost" || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok());
     let is_forwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].into_iter().any(|name| headers.contains_key(name));
@@ -150,8 +153,9 @@ fn view(name: &str, id: &Value) -> Result<String, SqlError> {
     Ok(match name {
         "nodes" => "SELECT * FROM quire_nodes ORDER BY kind, node_group, name".into(),
         "storage" => "SELECT * FROM quire_storage_nodes ORDER BY node_id".into(),
-        "load" | "statements" | "profiles" | "tables" | "holds" => format!("SELECT * FROM quire_{name}"),
+        "load" | "statements" | "profiles" | "tables" | "holds" | "databases" => format!("SELECT * FROM quire_{name}"),
         "activity" => ACTIVITY.into(),
+        "history" => HISTORY.into(),
         "columns" => format!(
             "SELECT attname AS name, format_type(atttypid, atttypmod) AS type, attnotnull AS not_null FROM pg_attribute \
              WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",

@@ -1,4 +1,4 @@
-//! The HTTP port: `/metrics`, `/healthz`, `/readyz`, and the console.
+//! The HTTP port: `/metrics`, `/healthz`, `/readyz`, the console and the Iceberg catalog.
 
 use std::future::Future;
 use std::io;
@@ -89,7 +89,7 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-/// The console's routes, and the certificate for browsers.
+/// The routes of the console and of the Iceberg catalog, and the certificate for their clients.
 #[derive(Clone)]
 pub(crate) struct Console {
     pub(crate) routes: Router,

@@ -3,7 +3,7 @@
 //! Top down: `cli` says what can be asked for, `config` fills in what the command line leaves out, then one module a command:
 //! `storage`, `compute` and `proxy` run one node each, `dev` several of both in one process, `admin` asks a running service, `members` changes who it is, `restore` needs only the
 //! object store, `generate` prints completions and pages of the manual from the program's own definitions. A node's life (start, signals,
-//! clean stop) is in `life`, its HTTP port in `http` and `console`, how it keeps memory in `allocator`, how many files it may have open in `open_files`.
+//! clean stop) is in `life`, its HTTP port in `http`, `console` and `iceberg_catalog`, how it keeps memory in `allocator`, how many files it may have open in `open_files`.
 //! Everything that makes it a database is in the other crates.
 #![forbid(unsafe_code)]
 // `quire_kit::say` and `note` do not panic when their reader has gone.
@@ -23,6 +23,7 @@ mod compute;
 mod console;
 mod dev;
 mod generate;
+mod iceberg_catalog;
 mod members;
 mod proxy;
 mod restore;
@@ -32,11 +33,15 @@ mod container;
 mod http;
 mod life;
 mod open_files;
+mod parquet_child;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|first| first == quire_sql::READ_PARQUET) {
+        return parquet_child::run();
+    }
     let cli = match config::read() {
         Ok(cli) => cli,
         Err(config::Failure::Clap(error)) => error.exit(),
@@ -52,6 +57,8 @@ fn main() -> ExitCode {
         Command::Compute(args) => compute::run(args),
         Command::Proxy(args) => proxy::run(args),
         Command::Restore(args) => life::short(restore::run(args)),
+        Command::Load(args) => life::short(quire_import::main_load(args)),
+        Command::Migrate(args) => life::short(quire_import::main_migrate(args)),
         Command::Tpch(args) => life::short(quire_bench::main_tpch(args)),
         Command::Bench(cli::Bench::Commits(args)) => life::short(quire_bench::main_commits(args)),
         Command::Admin(cli::Admin::Status(args)) => life::short(admin::status(args)),

@@ -118,7 +118,7 @@ async fn a_store_without_delete_objects_is_cleaned_and_failed_deletes_are_logged
         _ => None,
     };
     let proxy = Proxy::start(&s3, rule).await?;
-    let cluster = proxy.cluster_with_keys().storage_flag("--retention", "1s");
+    let cluster = proxy.cluster_with_keys().storage_flag("--history", "0s").storage_flag("--retention", "1s");
     let mut cluster = cluster.allow_log("the object store denies access: DELETE").start().await?;
     let client = cluster.connect(0).await?;
     client.batch_execute(LOAD).await?;

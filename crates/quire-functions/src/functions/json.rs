@@ -254,7 +254,8 @@ fn padded(array: &ArrayRef, ty: SqlType) -> Result<StringViewArray> {
     Ok((0..array.len()).map(|row| array.is_valid(row).then(|| text(row))).collect())
 }
 
-fn as_json(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Vec<Option<String>>> {
+/// Values as `to_json` writes them.
+pub fn as_json(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<Vec<Option<String>>> {
     if let Some(objects) = row_as_json(array, field, home, ",")? {
         return Ok(objects);
     }

@@ -121,7 +121,7 @@ mod document_parts;
 pub use document_parts::{MemberOfDocument, member_of_document, members_contained, part_of_document};
 mod hstore;
 mod json;
-pub use json::{JSON_GATHERED, JSON_MEMBER};
+pub use json::{JSON_GATHERED, JSON_MEMBER, as_json};
 mod json_parts;
 mod json_path;
 mod path_conditions;
@@ -136,7 +136,7 @@ pub use ranges::{
     RANGE_NOT_LEFT, RANGE_NOT_RIGHT, RANGE_OVERLAPS, RANGE_UNION, RANGES_OF, range_constructor, range_key, range_of_value,
 };
 mod records;
-pub use records::{PART_TEXT, SET_ATTRIBUTE, attribute, is_null_row, is_whole_row, missing_relation, row_key};
+pub use records::{PART_TEXT, SET_ATTRIBUTE, attribute, input_text, is_null_row, is_whole_row, missing_relation, row_key};
 mod rows;
 pub use rows::{PART, ROW, TYPED_ROW, first_row, only_value, present};
 mod term;

@@ -236,20 +236,20 @@ fn row_of(document: &str, id: TypeId, base: Option<&str>, call: &Call) -> std::r
     }
     values::filled(id, base, call.home, |attribute: &AttributeDef| {
         let found = member(document, &json::Key::of(&attribute.name), false);
-        found.map(|value| text_of(value, attribute.ty, call.home)).transpose()
+        found.map(|value| input_text(value, attribute.ty, call.home)).transpose()
     })
 }
 
 fn part_text(call: &Call) -> Result<ArrayRef> {
     let ty = SqlType::of_rows(&call.fields[1]).or_else(|| SqlType::of_field(&call.fields[1])).unwrap_or(SqlType::Text);
     call.texts(call.text(0).iter().map(|part| match part {
-        Some(part) => Ok(text_of(part, ty, call.home)?),
+        Some(part) => Ok(input_text(part, ty, call.home)?),
         None => Ok(None),
     }))
 }
 
 /// What the input function of a type is given for a part of a document: NULL for null.
-fn text_of(value: &str, ty: SqlType, home: &Home<'_>) -> std::result::Result<Option<String>, ValueError> {
+pub fn input_text(value: &str, ty: SqlType, home: &Home<'_>) -> std::result::Result<Option<String>, ValueError> {
     let value = values::trimmed(value);
     Ok(match (kind(value), ty) {
         (json::Kind::Null, _) => None,
@@ -260,14 +260,20 @@ fn text_of(value: &str, ty: SqlType, home: &Home<'_>) -> std::result::Result<Opt
             let are_lists =
                 items(value).any(|part| kind(part) == json::Kind::Array) && !matches!(item.ty(), SqlType::Json | SqlType::Jsonb);
             let of = if are_lists { ty } else { item.ty() };
-            let items = items(value).map(|part| text_of(part, of, home)).collect::<std::result::Result<Vec<_>, _>>()?;
+            let items = items(value).map(|part| input_text(part, of, home)).collect::<std::result::Result<Vec<_>, _>>()?;
             Some(values::array_literal(&items, are_lists))
+        }
+        (json::Kind::Object, SqlType::Hstore) => {
+            let pair = |(key, part)| Ok((json::plain(key).into_owned(), input_text(part, SqlType::Text, home)?));
+            Some(values::hstore::write(values::hstore::ordered(
+                quire_types::json::members(value).map(pair).collect::<std::result::Result<_, ValueError>>()?,
+            )))
         }
         (json::Kind::Object, SqlType::Composite(id)) => {
             let attributes = home.attributes(id)?;
             let present = attributes.iter().filter(|attribute| !attribute.is_dropped);
             let parts = present.map(|attribute| match member(value, &json::Key::of(&attribute.name), false) {
-                Some(part) => text_of(part, attribute.ty, home),
+                Some(part) => input_text(part, attribute.ty, home),
                 None => Ok(None),
             });
             Some(values::joined(&parts.collect::<std::result::Result<Vec<_>, _>>()?))

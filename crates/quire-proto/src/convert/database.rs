@@ -28,6 +28,9 @@ impl From<&t::DatabaseDef> for p::DatabaseDef {
             name: database.name.clone(),
             connection_limit: database.connection_limit,
             settings: settings.collect(),
+            is_template: database.is_template,
+            origin: database.origin.as_ref().map(|(name, _)| name.clone()),
+            origin_lsn: database.origin.as_ref().map_or(0, |(_, lsn)| lsn.0),
         }
     }
 }
@@ -39,6 +42,8 @@ impl From<p::DatabaseDef> for t::DatabaseDef {
             name: database.name,
             connection_limit: database.connection_limit,
             settings: database.settings.into_iter().map(|setting| (setting.name, setting.value)).collect(),
+            is_template: database.is_template,
+            origin: database.origin.map(|name| (name, t::Lsn(database.origin_lsn))),
         }
     }
 }

@@ -8,9 +8,9 @@ use quire_types::{
     Generated, Grant, IndexForm, IndexKey, IndexMethod, Inheritance, Isolation, KeyAssert, KeyPart, LogEntry, Lsn, Membership, Need,
     Notification, ObjectKind, Outcome, PageMeta, PartitionBound, PartitionKey, PartitionStrategy, PolicyCommand, PolicyDef, PolicyExpr,
     RangeDef, RangeEnd, ReferentialAction, Rights, RightsTarget, RoleDef, RoleId, RowGroupMeta, RowId, RowIds, RowSecurity, RowSet,
-    SchemaDef, SchemaId, Seal, SegmentId, SegmentMeta, SequenceDef, SequencePosition, SqlType, StoredPassword, TableDef, TableId,
-    TableRead, TableWrite, Term, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming, TxnId, TypeChange, TypeDef,
-    TypeId, TypeKind, ViewCheck, ViewDef, ViewOptions, ViewRead,
+    SchemaDef, SchemaId, Seal, SegmentId, SegmentMeta, SequenceDef, SequencePosition, Share, SharedSegment, SqlType, StoredPassword,
+    TableDef, TableId, TableRead, TableWrite, Term, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming, TxnId,
+    TypeChange, TypeDef, TypeId, TypeKind, ViewCheck, ViewDef, ViewOptions, ViewRead,
 };
 
 use super::{Malformed, decode_entry, encode_entry};
@@ -156,6 +156,8 @@ fn database() -> DatabaseDef {
         name: "shop".into(),
         connection_limit: Some(0),
         settings: vec![("timezone".into(), "UTC".into())],
+        is_template: true,
+        origin: Some(("quire".into(), Lsn(7))),
     }
 }
 
@@ -354,6 +356,13 @@ fn log_entries_round_trip() {
             CatalogChange::DropSequence(TableId(8)),
         ],
         writes: vec![TableWrite {
+            share: Some(Box::new(Share {
+                from: TableId(16_500),
+                as_of: Lsn(2),
+                segments: vec![SharedSegment::Named(SegmentId(3)), SharedSegment::Described(Arc::new(segment()))],
+                deleted: [RowId(4)].into_iter().collect(),
+                next_row_id: RowId(9),
+            })),
             table: TableId(20_000),
             version: 3,
             truncate: true,

@@ -140,7 +140,7 @@ impl Scan {
 
     async fn ask(&self, segment: &SegmentMeta, row_group: usize, columns: Vec<usize>, selection: Selection) -> Option<Found> {
         let filter = RowFilter {
-            table: segment.table,
+            table: self.spec.table.id,
             segment: segment.id,
             row_group: row_group as u32,
             columns: columns.iter().map(|index| (self.column(*index).id, self.column(*index).ty)).collect(),

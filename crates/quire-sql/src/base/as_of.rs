@@ -1,9 +1,9 @@
 //! The values of `quire.as_of`: earlier points of the database.
 
 use arrow::array::AsArray;
-use arrow::datatypes::TimestampMicrosecondType;
+use arrow::datatypes::{IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quire_client::PastPoint;
-use quire_functions::values::{Home, parse_text, write_timestamp_in};
+use quire_functions::values::{DAY_MICROS, Home, parse_text, write_timestamp_in};
 use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
 
 use crate::SqlError;
@@ -33,6 +33,21 @@ pub(crate) fn normalized(text: &str, home: &Home<'_>) -> Option<String> {
 /// The point that a kept value stands for; `None` is now.
 pub(crate) fn point(kept: &str) -> Option<PastPoint> {
     read(kept, &Home::new("UTC", 0))
+}
+
+/// The point of a clause AS OF: a value of the setting, or a negative interval that counts from `now`, in microseconds since 1970.
+pub(crate) fn of_clause(text: &str, home: &Home<'_>, now: i64) -> Result<PastPoint, SqlError> {
+    let ago = || {
+        let interval = parse_text(SqlType::Interval, text, home).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
+        let days = i64::from(interval.months) * 30 + i64::from(interval.days);
+        let micros = days.checked_mul(DAY_MICROS)?.checked_add(interval.nanoseconds / 1000).filter(|micros| *micros < 0)?;
+        Some(PastPoint::Time(LogTime(u64::try_from(now + micros).ok()?)))
+    };
+    let invalid = || {
+        SqlError::new("22023", format!("invalid value for AS OF: \"{text}\""))
+            .with_hint("Give a timestamp, a negative interval such as '-5 min', or 'lsn 48213'.")
+    };
+    read(text.trim(), home).or_else(ago).ok_or_else(invalid)
 }
 
 /// What `pg_export_snapshot` calls the point.

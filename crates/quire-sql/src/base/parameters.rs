@@ -98,6 +98,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         ..p("quire.group", "", Kind::Name, "The group of compute nodes that serves the session; chosen when it connects.")
     },
     p("quire.hash_joins", "on", Kind::Bool, "Joins keep one side in memory where it fits; off has them sort both at once."),
+    p("quire.iceberg", "off", Kind::ReadOnly, "The tables are published as Iceberg tables. A superuser sets it by ALTER DATABASE."),
     p("quire.join_keys", "on", Kind::Bool, "Scans know which keys the other side of a join has."),
     p("quire.join_reordering", "on", Kind::Bool, "Joins run in the order of least estimated cost."),
     p("quire.magic_sets", "on", Kind::Bool, "Grouped subqueries compute only the keys that the outer query asks for."),

@@ -12,7 +12,7 @@ use quire_functions::values::{BytesForm, Home, IntervalForm, Style};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
-use quire_types::{DatabaseDef, Isolation};
+use quire_types::{DatabaseDef, ICEBERG_SETTING, Isolation};
 
 use crate::SqlError;
 use crate::base::as_of;
@@ -166,7 +166,8 @@ impl Settings {
         let node = [("ssl", on.to_string()), ("max_connections", options.connections_max.to_string()), (GROUP, options.group.clone())];
         let address = |at: &SocketAddr| [("listen_addresses", at.ip().to_canonical().to_string()), ("port", at.port().to_string())];
         let locale = Category::ALL.map(|category| (category.name(), category.of(database).to_string()));
-        let fixed = node.into_iter().chain(options.local.iter().flat_map(address)).chain(locale).collect();
+        let iceberg = (ICEBERG_SETTING, if database.is_published() { "on" } else { "off" }.to_string());
+        let fixed = node.into_iter().chain([iceberg]).chain(options.local.iter().flat_map(address)).chain(locale).collect();
         Settings { keepalive: options.keepalive, fixed: Some(fixed), in_force: OnceLock::new(), ..self }
     }
 
@@ -395,7 +396,7 @@ impl Settings {
             let home = Home::new(self.in_force().planning.time_zone.to_string(), now).styled(self.style());
             value = as_of::normalized(&value, &home).ok_or_else(|| parameter.invalid(&value))?;
         }
-        if parameter.name.starts_with("transaction_") {
+        if parameter.name.starts_with("transaction_") && parameter.name != "transaction_timeout" {
             // It is the transaction's: outside a block, of one that ends at once.
             return self.modes.as_mut().map_or(Ok(()), |modes| modes.set_by_function(parameter.name, &value));
         }

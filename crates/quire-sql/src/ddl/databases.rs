@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_DATABASE, FunctionChange, Grant,
-    ObjectKind, PUBLIC, Rights, RightsTarget, SchemaDef, SchemaId, TEMPLATE_DATABASE, TypeChange,
+    AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant, ICEBERG_SETTING,
+    ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE, TypeChange,
 };
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
+use crate::base::parameter::truth;
 use crate::base::settings::Settings;
 use crate::ddl::roles::change;
 use crate::dml::response::Response;
@@ -39,23 +40,30 @@ fn connection_limit(value: &OptionValue) -> Result<Option<u32>, SqlError> {
     }
 }
 
-/// Gives a new database the locale that its options name, or else the locale of its template.
-fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, catalog: &Catalog) {
-    let option = |wanted: &str| {
-        let value = create.options.iter().find(|(option, _)| option == wanted).map(|(_, value)| value.text());
+fn boolean(name: &str, value: &str) -> Result<bool, SqlError> {
+    truth(value).ok_or_else(|| SqlError::new("22023", format!("parameter \"{name}\" requires a Boolean value")))
+}
+
+impl CreateDatabase {
+    /// The value of an option, unless that is DEFAULT.
+    fn option(&self, wanted: &str) -> Option<String> {
+        let value = self.options.iter().find(|(option, _)| option == wanted).map(|(_, value)| value.text());
         value.filter(|value| !value.eq_ignore_ascii_case("default"))
-    };
-    let template = option("template").and_then(|name| catalog.database_named(&name).cloned());
+    }
+}
+
+/// Gives a new database the locale that its options name, or else the locale of its template.
+fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Option<&Arc<DatabaseDef>>) {
     for category in Category::ALL {
         let of_template = || template.as_ref().map(|template| category.of(template).to_string());
-        if let Some(locale) = option(category.name()).or_else(|| option("locale")).or_else(of_template) {
+        if let Some(locale) = create.option(category.name()).or_else(|| create.option("locale")).or_else(of_template) {
             category.set(database, &locale);
         }
     }
 }
 
 impl StatementContext {
-    pub(crate) fn create_database(&mut self, create: &CreateDatabase, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) async fn create_database(&mut self, create: &CreateDatabase, transaction: &mut Transaction) -> Result<Response, SqlError> {
         const WHAT: &str = "CREATE DATABASE";
         transaction.roles_only = false;
         let role = self.cell.identity()?.current;
@@ -73,58 +81,34 @@ impl StatementContext {
             match option.as_str() {
                 "owner" if value.text().eq_ignore_ascii_case("default") => {}
                 "owner" => owner = self.role_named(&RoleName::Named(value.ident()), transaction.catalog())?,
-                "template" => self.check_template(&value.text(), transaction.catalog())?,
+                "template" | "as of" => {}
+                "is_template" => def.is_template = create.option(option).map_or(Ok(false), |value| boolean(option, &value))?,
                 "connection_limit" => def.connection_limit = connection_limit(value)?,
                 other => self.check_option(other, value)?,
             }
         }
-        set_locale(&mut def, create, transaction.catalog());
+
         let access = &transaction.catalog().access;
         if !access.is_member(role, owner) {
             return Err(SqlError::new("42501", format!("must be member of role \"{}\"", access.name_of(owner))));
         }
+        let template = create.option("template").filter(|name| name != "template0");
+        let source = match (&template, create.option("as of")) {
+            (Some(name), as_of) => self.branch_source(name, as_of.as_deref(), role).await?,
+            (None, None) => None,
+            (None, Some(_)) => return Err(SqlError::syntax("AS OF needs a TEMPLATE")),
+        };
+        let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
+        set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)));
+        def.origin = template.zip(source.as_ref().map(|source| source.lsn));
         let id = def.id;
-        let public = SchemaDef { id: SchemaId(new_oid()), name: "public".into(), database: id };
-        let on = RightsTarget::Schema(public.id);
-        let comment = CatalogChange::SetComment { target: CommentTarget::Schema(public.id), text: Some("standard public schema".into()) };
         transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(def)) }))?;
-        transaction.change(WHAT, CatalogChange::CreateSchema(public))?;
-        transaction.change(WHAT, comment)?;
-        // As in PostgreSQL everybody may look into it.
-        let was = transaction.catalog().access.grants.get(&on).cloned();
-        let mut grants = ObjectKind::Schema.first_grants(owner);
-        grants.push(Grant { to: PUBLIC, by: owner, rights: Rights::USAGE, grantable: Rights::NONE });
-        change(transaction, WHAT, AccessChange::Grants { on, was, now: Some(grants.into()) })?;
-        for of in [RightsTarget::Database(id), on] {
-            let was = transaction.catalog().owner_of(of);
-            if was != owner {
-                change(transaction, WHAT, AccessChange::Owner { of, was, now: owner })?;
-            }
+        set_owner(RightsTarget::Database(id), owner, transaction)?;
+        match source {
+            Some(source) => self.branch(&source, id, transaction).await?,
+            None => create_public(id, owner, transaction)?,
         }
         Ok(Response::Complete(WHAT.into()))
-    }
-
-    /// A new database has nothing in it, and so its template must have nothing.
-    fn check_template(&self, name: &str, catalog: &Catalog) -> Result<(), SqlError> {
-        if name.eq_ignore_ascii_case("default") || name == "template0" {
-            return Ok(());
-        }
-        let template = catalog.database_named(name);
-        let template = template.ok_or_else(|| SqlError::new("3D000", format!("template database \"{name}\" does not exist")))?;
-        let view = self.engine.client.known_view();
-        let of_template = view.map(|view| view.catalog.of_database(template.id));
-        let is_empty = |of: &Catalog| {
-            of.tables.is_empty()
-                && of.views.is_empty()
-                && of.sequences.is_empty()
-                && of.types.0.is_empty()
-                && of.functions.0.is_empty()
-                && of.schemas.len() <= 1
-        };
-        match of_template.is_some_and(|of| is_empty(&of)) {
-            true => Ok(()),
-            false => Err(SqlError::unsupported(format!("a copy of database \"{name}\", which is not empty,"))),
-        }
     }
 
     /// Options that say how text is kept and ordered: there is one way.
@@ -146,10 +130,10 @@ impl StatementContext {
             "locale_provider" if is(&["libc", "builtin"]) => Ok(()),
             "tablespace" if is(&["pg_default"]) => Ok(()),
             "tablespace" => Err(SqlError::new("42704", format!("tablespace \"{text}\" does not exist"))),
-            "is_template" if is(&["false", "off", "0"]) => Ok(()),
+
             "allow_connections" if is(&["true", "on", "1"]) => Ok(()),
             "strategy" if is(&["wal_log", "file_copy"]) => Ok(()),
-            "collation_version" | "oid" | "icu_locale" | "icu_rules" | "locale_provider" | "is_template" | "allow_connections" => {
+            "collation_version" | "oid" | "icu_locale" | "icu_rules" | "locale_provider" | "allow_connections" => {
                 Err(SqlError::unsupported(format!("{} {text}", option.to_uppercase())))
             }
             _ => Err(SqlError::syntax(format!("option \"{option}\" not recognized"))),
@@ -172,12 +156,10 @@ impl StatementContext {
         if database.id == transaction.catalog().database {
             return Err(SqlError::new("55006", "cannot drop the currently open database"));
         }
-        if database.id == TEMPLATE_DATABASE.0 {
+        if database.is_template || database.id == TEMPLATE_DATABASE.0 {
             return Err(SqlError::new("42809", "cannot drop a template database"));
         }
-        if database.id == FIRST_DATABASE.0 {
-            return Err(SqlError::unsupported(format!("dropping the database \"{name}\"")).with_hint("Drop its schemas."));
-        }
+
         self.leave_database(&name, drop.force)?;
         // Its definitions are not among those of this session's database.
         let view = self.engine.client.snapshot().await.map_err(client_error)?;
@@ -217,7 +199,7 @@ impl StatementContext {
         let mut now = was.as_ref().clone();
         match action {
             DatabaseAction::RenameTo(to) => {
-                if was.id == FIRST_DATABASE.0 || was.id == TEMPLATE_DATABASE.0 {
+                if was.id == TEMPLATE_DATABASE.0 {
                     return Err(SqlError::unsupported(format!("renaming the database \"{}\"", was.name)));
                 }
                 if was.id == transaction.catalog().database {
@@ -233,6 +215,7 @@ impl StatementContext {
                 for (option, value) in options {
                     match option.as_str() {
                         "connection_limit" => now.connection_limit = connection_limit(value)?,
+                        "is_template" => now.is_template = value.text() != "default" && boolean(option, &value.text())?,
                         other => self.check_option(other, value)?,
                     }
                 }
@@ -244,6 +227,14 @@ impl StatementContext {
                 return Err(SqlError::new("55P02", format!("parameter \"{parameter}\" cannot be changed")));
             }
             DatabaseAction::Setting(RoleSetting::Reset(parameter)) => now.settings.retain(|(name, _)| name != parameter),
+            DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
+                // No right holds for those who read the bucket.
+                if !transaction.catalog().access.is_superuser(self.cell.identity()?.current) {
+                    return Err(SqlError::new("42501", format!("permission denied to set parameter \"{ICEBERG_SETTING}\"")));
+                }
+                now.settings.retain(|(name, _)| name != ICEBERG_SETTING);
+                now.settings.extend(boolean(parameter, value)?.then(|| (ICEBERG_SETTING.into(), "on".into())));
+            }
             DatabaseAction::Setting(RoleSetting::Set(parameter, value)) => {
                 // What a session could not begin with is told now.
                 Settings::new(&was.name, &[(parameter.clone(), value.clone())])?;
@@ -254,6 +245,28 @@ impl StatementContext {
         transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(was), now: Some(Arc::new(now)) }))?;
         Ok(Response::Complete(WHAT.into()))
     }
+}
+
+/// The comment that the schema `public` begins with.
+pub(super) const PUBLIC_COMMENT: &str = "standard public schema";
+
+/// The schema of an empty database. As in PostgreSQL everybody may look into it.
+fn create_public(database: DatabaseId, owner: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let id = SchemaId(new_oid());
+    let (on, mut grants) = (RightsTarget::Schema(id), ObjectKind::Schema.first_grants(owner));
+    grants.push(Grant { to: PUBLIC, by: owner, rights: Rights::USAGE, grantable: Rights::NONE });
+    let changes = vec![
+        CatalogChange::CreateSchema(SchemaDef { id, name: "public".into(), database }),
+        CatalogChange::SetComment { target: CommentTarget::Schema(id), text: Some(PUBLIC_COMMENT.into()) },
+        CatalogChange::Access(AccessChange::Grants { on, was: None, now: Some(grants.into()) }),
+    ];
+    transaction.copy("CREATE DATABASE", changes)?;
+    set_owner(on, owner, transaction)
+}
+
+fn set_owner(of: RightsTarget, now: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let was = transaction.catalog().owner_of(of);
+    if was == now { Ok(()) } else { change(transaction, "CREATE DATABASE", AccessChange::Owner { of, was, now }) }
 }
 
 /// What takes everything away that is in a database, what needs others first.

@@ -312,7 +312,7 @@ impl StatementContext {
 }
 
 /// 42710 for a relation that is called like a type.
-fn check_row_type(catalog: &Catalog, schema: SchemaId, name: &str) -> Result<(), SqlError> {
+pub(super) fn check_row_type(catalog: &Catalog, schema: SchemaId, name: &str) -> Result<(), SqlError> {
     match catalog.types.named(schema, name) {
         None => Ok(()),
         Some(_) => Err(SqlError::new("42710", format!("type \"{name}\" already exists")).with_hint(

@@ -9,6 +9,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_types::TableDef;
 
 use crate::SqlError;
+
 use crate::base::errors::datafusion_error;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
 use crate::dml::row_sink::RowSink;
@@ -30,7 +31,7 @@ pub struct CopyIn {
     pub(crate) table: Arc<TableDef>,
     /// Table positions of the columns sent.
     targets: Vec<usize>,
-    pub(crate) decoder: CopyDecoder,
+    decoder: CopyDecoder,
     pub(crate) taken: TakenRows,
     /// WHERE: only rows for which it is true are taken.
     pub(crate) wanted: Option<Arc<dyn PhysicalExpr>>,
@@ -65,13 +66,25 @@ impl CopyIn {
         let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
         self.progress.add(Done { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
         if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
-            self.write(session).await?;
+            let batch = self.decoder.take();
+            self.write(session, batch).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn write(&mut self, session: &StatementContext) -> Result<(), SqlError> {
+    /// The data has ended: writes the rows that are left.
+    pub(crate) async fn write_rest(&mut self, session: &StatementContext) -> Result<(), SqlError> {
+        self.decoder.finish().map_err(|e| self.error(e))?;
+        while let Some(batch) = self.decoder.next_of_file().map_err(|e| self.error(e))? {
+            quire_kit::cancel::check()?;
+            self.progress.add(Done { bytes: 0, rows: if self.wanted.is_none() { batch.num_rows() as u64 } else { 0 }, rows_excluded: 0 });
+            self.write(session, batch).await?;
+        }
         let batch = self.decoder.take();
+        self.write(session, batch).await
+    }
+
+    async fn write(&mut self, session: &StatementContext, batch: RecordBatch) -> Result<(), SqlError> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
@@ -96,7 +109,7 @@ impl CopyIn {
         Ok(())
     }
 
-    pub(crate) fn error(&self, error: CopyError) -> SqlError {
+    fn error(&self, error: CopyError) -> SqlError {
         SqlError::from(error).on_table(&self.table)
     }
 }

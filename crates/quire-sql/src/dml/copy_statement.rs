@@ -28,6 +28,7 @@ use crate::syntax::queries;
 use crate::syntax::tokens_only::make_only;
 use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;
+use crate::values::Home;
 
 impl StatementContext {
     /// What a COPY says of its data.
@@ -37,6 +38,10 @@ impl StatementContext {
             return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
         }
         let mut options = options(&copy.options)?;
+        options.skips_other_columns = matches!(&copy.what, Copied::Table { columns, .. } if !columns.is_empty());
+        if options.format == CopyFormat::Parquet && options.encoding.is_some() {
+            return Err(SqlError::syntax("cannot specify ENCODING in PARQUET mode"));
+        }
         if options.encoding.is_none()
             && let Some(client) = &self.in_force().encoding
         {
@@ -67,7 +72,7 @@ impl StatementContext {
             );
         }
         let targets = copy_columns(&table, columns)?;
-        let binary = matches!(options.format, CopyFormat::Binary);
+        let binary = options.format.is_binary();
         let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
         let decoder = CopyDecoder::new(options, table.name.clone(), defs, self.statement_home())?;
         let wanted = copy.condition.clone().map(|condition| self.condition_on(&table, condition)).transpose()?;
@@ -133,11 +138,11 @@ impl StatementContext {
 }
 
 /// The rows of a statement as a COPY gives them.
-pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progress>) -> Result<CopyOut, SqlError> {
+pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progress>, home: Home<'static>) -> Result<CopyOut, SqlError> {
     let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
-    let binary = matches!(options.format, CopyFormat::Binary);
-    let rows = rows.in_formats(&vec![binary; fields.len()]);
-    let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style)?;
+    let binary = options.format.is_binary();
+    let rows = rows.in_formats(&vec![options.format == CopyFormat::Binary; fields.len()]);
+    let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style, home)?;
     let count = Arc::new(AtomicU64::new(0));
     let counted = count.clone();
     // Header, then the rows of a batch at once, then the trailer.
@@ -160,7 +165,7 @@ pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progres
                     Some(Err(error)) => Some((Err(error), (encoder, batches, Stage::Done))),
                     None => {
                         let trailer = encoder.finish();
-                        Some((Ok(trailer), (encoder, batches, Stage::Done)))
+                        Some((trailer, (encoder, batches, Stage::Done)))
                     }
                 },
                 Stage::Done => None,
@@ -196,6 +201,8 @@ fn format_of(name: &str) -> Result<CopyFormat, SqlError> {
         "text" => Ok(CopyFormat::Text),
         "csv" => Ok(CopyFormat::Csv),
         "binary" => Ok(CopyFormat::Binary),
+        "json" | "jsonl" => Ok(CopyFormat::Json),
+        "parquet" => Ok(CopyFormat::Parquet),
         other => Err(SqlError::new("22023", format!("COPY format \"{other}\" not recognized"))),
     }
 }

@@ -19,11 +19,11 @@ pub(super) const LOG_ROWS_MAX: usize = 16_384;
 /// The bytes of such rows; well below what one log entry may have.
 pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
 /// Rows waiting to become a segment may take this much memory, whatever their number.
-pub(super) const SEGMENT_BYTES_MAX: usize = 256 << 20;
+pub(crate) const SEGMENT_BYTES_MAX: usize = 256 << 20;
 
 /// A segment in the object store, and its rows' keys in segment order (one batch a constraint).
-pub(super) struct NewSegment {
-    pub(super) meta: SegmentMeta,
+pub(crate) struct NewSegment {
+    pub(crate) meta: SegmentMeta,
     pub(super) keys: Vec<RecordBatch>,
 }
 
@@ -72,7 +72,7 @@ impl Transaction {
 }
 
 /// Takes batches from the front until they have `rows_max` rows, or at least `bytes_max` bytes.
-pub(super) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, bytes_max: usize) -> Vec<RecordBatch> {
+pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, bytes_max: usize) -> Vec<RecordBatch> {
     let (mut taken, mut rows, mut bytes) = (vec![], 0, 0);
     while rows < rows_max
         && bytes < bytes_max
@@ -91,7 +91,7 @@ pub(super) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, by
 }
 
 /// Sorts and encodes rows as one segment, and puts it into the object store.
-pub(super) async fn upload(
+pub(crate) async fn upload(
     table: Arc<TableDef>,
     batches: Vec<RecordBatch>,
     keys: Arc<Vec<UniqueKey>>,

@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     MergeAction, ObjectName, ObjectType, OnConflictAction, OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     Statement, TableConstraint, TableFactor, TableObject, TableWithJoins, Update, UpdateTableFromKind, Visitor,
 };
-use quire_types::{Catalog, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, ViewDef, ViewRead};
+use quire_types::{Catalog, ColumnId, ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId, ViewDef, ViewRead};
 use quire_walk::Visit;
 
 use crate::SqlError;
@@ -80,7 +80,7 @@ pub(crate) fn wants(statement: &Statement, resolver: &Resolver<'_>) -> Result<Ve
         Statement::CreateTable(create) => wants = of_create_table(create, resolver)?,
         Statement::CreateView(create) => {
             // A view over a temporary relation is temporary itself.
-            let is_temporary = |id| schema_of(id, resolver.catalog) == Some(TEMP_SCHEMA);
+            let is_temporary = |id| resolver.catalog.schema_of(id) == Some(TEMP_SCHEMA);
             let is_over_temporary = !create.materialized && selected(&of_query(&create.query, resolver)).into_iter().any(is_temporary);
             wants.extend(creation(&create.name, create.temporary || is_over_temporary, resolver));
             if create.materialized {
@@ -195,12 +195,6 @@ pub(crate) fn of_stored(text: &impl Visit, reads: &[ViewRead], catalog: &Catalog
         Some(mentions.reading(read.id, &columns, &names))
     };
     mentions.read.iter().filter_map(want).collect()
-}
-
-/// The schema of a table, view or sequence.
-pub(crate) fn schema_of(id: TableId, catalog: &Catalog) -> Option<SchemaId> {
-    let table = catalog.tables.get(&id).map(|table| table.schema);
-    table.or_else(|| catalog.views.get(&id).map(|view| view.schema)).or_else(|| catalog.sequences.get(&id).map(|sequence| sequence.schema))
 }
 
 fn relation(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<RightsTarget>, SqlError> {

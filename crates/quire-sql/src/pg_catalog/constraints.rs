@@ -1,7 +1,7 @@
 //! Keys and constraints: `pg_constraint`, and how they are written.
 
 use quire_functions::quoted;
-use quire_types::{Catalog, ColumnId, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
+use quire_types::{Catalog, ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
 
 use crate::names::inherited::constraints_below;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
@@ -138,23 +138,13 @@ pub(super) fn constraint_definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> 
         return domains::check_definition(seen.catalog, oid, pretty);
     };
     let constraint = table.constraints.get(ordinal)?;
-    let deferrable = match constraint.deferrable {
-        Deferrable::Not => "",
-        Deferrable::InitiallyImmediate => " DEFERRABLE",
-        Deferrable::InitiallyDeferred => " DEFERRABLE INITIALLY DEFERRED",
-    };
-    let not_valid = if constraint.not_valid { " NOT VALID" } else { "" };
+    let (deferrable, not_valid) = attributes(constraint);
     Some(match &constraint.kind {
         ConstraintKind::PrimaryKey(columns) => format!("PRIMARY KEY ({}){deferrable}", column_list(table, columns)),
         ConstraintKind::Unique(columns) => format!("UNIQUE ({}){deferrable}", column_list(table, columns)),
         ConstraintKind::Check(sql) => format!("CHECK ({}){not_valid}", deparse::check(table, sql, pretty)),
-        ConstraintKind::ForeignKey { columns, references, referenced, on_delete, on_update, full } => {
-            let keys = seen.catalog.tables.get(references).map(|parent| column_list(parent, referenced)).unwrap_or_default();
-            let name = seen.class_name(references.0.into());
-            let columns = column_list(table, columns);
-            let (on_update, on_delete) = (on("UPDATE", *on_update), on("DELETE", *on_delete));
-            let matched = if *full { " MATCH FULL" } else { "" };
-            format!("FOREIGN KEY ({columns}) REFERENCES {name}({keys}){matched}{on_update}{on_delete}{deferrable}{not_valid}")
+        ConstraintKind::ForeignKey { references, .. } => {
+            foreign_key_definition(table, constraint, seen.catalog.tables.get(references)?, &seen.class_name(references.0.into()))
         }
         ConstraintKind::Index { form: Some(form), .. } if form.constraint && form.excluded.is_empty() => {
             let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
@@ -165,6 +155,24 @@ pub(super) fn constraint_definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> 
         }
         ConstraintKind::Index { .. } => return None,
     })
+}
+
+fn attributes(constraint: &ConstraintDef) -> (&'static str, &'static str) {
+    let deferrable = match constraint.deferrable {
+        Deferrable::Not => "",
+        Deferrable::InitiallyImmediate => " DEFERRABLE",
+        Deferrable::InitiallyDeferred => " DEFERRABLE INITIALLY DEFERRED",
+    };
+    (deferrable, if constraint.not_valid { " NOT VALID" } else { "" })
+}
+
+/// A foreign key to the table `parent`, which is written as `name`; empty for any other constraint.
+pub(crate) fn foreign_key_definition(table: &TableDef, key: &ConstraintDef, parent: &TableDef, name: &str) -> String {
+    let ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, full, .. } = &key.kind else { return String::new() };
+    let (columns, keys, (deferrable, not_valid)) = (column_list(table, columns), column_list(parent, referenced), attributes(key));
+    let (on_update, on_delete) = (on("UPDATE", *on_update), on("DELETE", *on_delete));
+    let matched = if *full { " MATCH FULL" } else { "" };
+    format!("FOREIGN KEY ({columns}) REFERENCES {name}({keys}){matched}{on_update}{on_delete}{deferrable}{not_valid}")
 }
 
 fn on(event: &str, action: ReferentialAction) -> String {

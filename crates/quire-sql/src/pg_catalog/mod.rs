@@ -7,11 +7,12 @@
 
 mod access;
 mod advisory_functions;
+mod branches;
 mod classes;
 mod cluster_views;
 mod comments;
 mod connection;
-mod constraints;
+pub(crate) mod constraints;
 pub(crate) mod deparse;
 mod dependencies;
 mod domains;
@@ -20,6 +21,7 @@ mod extensions;
 mod function_oids;
 mod functions;
 mod holds;
+mod iceberg;
 pub(crate) mod indexes;
 mod information;
 mod information_usage;
@@ -119,6 +121,9 @@ impl SystemSchema {
             }
             let from_others = match name {
                 "quire_holds" => Some(holds::rows(&self.client, &self.cell).await),
+                "quire_history" => Some(branches::history(&self.client, &self.cell).await),
+                "quire_databases" => Some(branches::databases(&self.client, &self.cell).await),
+                "quire_iceberg" => Some(iceberg::rows(&self.client, &self.cell).await),
                 "pg_locks" => Some(locks::rows(&self.client, &self.cell).await),
                 _ => Box::pin(cluster_views::rows(name, &self.client, &self.cell)).await,
             };

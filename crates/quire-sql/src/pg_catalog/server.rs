@@ -29,7 +29,7 @@ pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
             ("datdba", access::owner(catalog, on)),
             ("encoding", int(6)),
             ("datlocprovider", text("c")),
-            ("datistemplate", truth(database.id == TEMPLATE_DATABASE.0)),
+            ("datistemplate", truth(database.is_template || database.id == TEMPLATE_DATABASE.0)),
             ("datcollate", text(Category::Collate.of(database))),
             ("datctype", text(Category::Ctype.of(database))),
             ("datallowconn", truth(true)),

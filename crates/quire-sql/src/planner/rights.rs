@@ -10,7 +10,7 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::client_error;
 use crate::names::materialized_views::query_of;
-use crate::names::required_rights::{self, Columns, Want, schema_of, secrets_refusal, selected};
+use crate::names::required_rights::{self, Columns, Want, secrets_refusal, selected};
 use crate::names::resolver::Resolver;
 use crate::names::updatable_views::{PlainView, has_instead, role_within};
 use crate::planner::statement_context::StatementContext;
@@ -178,7 +178,7 @@ impl StatementContext {
             self.cell.asker(role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
         }
         // The log knows no temporary relation.
-        let is_stored = schema_of(relation, transaction.catalog()) != Some(TEMP_SCHEMA);
+        let is_stored = transaction.catalog().schema_of(relation) != Some(TEMP_SCHEMA);
         transaction.acts_as(self.cell.identity()?.current, needs.into_iter().filter(|_| is_stored));
         Ok(())
     }
@@ -255,7 +255,7 @@ impl Asker<'_> {
 
     fn check_relation(&self, id: TableId, any_of: Rights, columns: &Columns, found: &mut Found) -> Result<(), SqlError> {
         // A statement is told of a relation that is gone when it runs.
-        let Some(schema) = schema_of(id, self.catalog) else { return Ok(()) };
+        let Some(schema) = self.catalog.schema_of(id) else { return Ok(()) };
         let whole = Need { role: self.role, on: RightsTarget::Relation(id), any_of };
         let listed = if let Columns::Each(listed) = columns { Some(listed) } else { None };
         if schema == TEMP_SCHEMA {

@@ -42,6 +42,13 @@ impl Session {
         self.statement.cell.check_point(point, &now.catalog.access)?;
         let past = client.past(point).await.map_err(client_error)?;
         self.listed.reads_as_of(past.lsn);
+        let database = self.statement.cell.database();
+        if now.catalog.databases.contains_key(&database) && !past.catalog.databases.contains_key(&database) {
+            return Err(SqlError::new(
+                "3D000",
+                format!("database \"{}\" did not exist at LSN {}", now.catalog.database_name(database), past.lsn),
+            ));
+        }
         let catalog = Arc::new(past.catalog.with_rights_of(&now.catalog));
         self.statement.of_database(&View { lsn: past.lsn, catalog, tables: past.tables.clone() })
     }

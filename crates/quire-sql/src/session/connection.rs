@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_kit::{clock, threads};
-use quire_types::DatabaseDef;
+use quire_types::{DatabaseDef, ICEBERG_SETTING};
 use tokio::sync::oneshot;
 
 use crate::SqlError;
@@ -97,8 +97,14 @@ impl Session {
     /// What ALTER DATABASE … SET says, ALTER ROLE … SET may say otherwise, and the client after both.
     pub(super) fn first_settings(options: &SessionOptions, database: Option<&DatabaseDef>) -> Result<Settings, SqlError> {
         let of_role = options.login.iter().filter_map(|login| login.role.as_ref()).flat_map(|role| &role.settings);
-        let parameters: Vec<(String, String)> =
-            database.into_iter().flat_map(locale::other_settings).chain(of_role).chain(&options.parameters).cloned().collect();
+        let parameters: Vec<(String, String)> = database
+            .into_iter()
+            .flat_map(locale::other_settings)
+            .filter(|(name, _)| name != ICEBERG_SETTING)
+            .chain(of_role)
+            .chain(&options.parameters)
+            .cloned()
+            .collect();
         Settings::new(&options.user, &parameters)
     }
 

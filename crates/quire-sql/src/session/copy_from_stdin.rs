@@ -42,8 +42,7 @@ impl CopyIn {
     }
 
     async fn end(mut self, session: &mut Session) -> Result<String, SqlError> {
-        self.decoder.finish().map_err(|e| self.error(e))?;
-        self.write(&session.statement).await?;
+        self.write_rest(&session.statement).await?;
         let CopyIn { table, taken, own, progress: _shown, .. } = self;
         let rows = match own {
             Some(mut transaction) => {

@@ -270,7 +270,7 @@ impl Session {
         let statement = self.statement.copied(&copy.what, transaction)?;
         let progress = self.statement.copy_progress(&copy.what, transaction)?;
         match Box::pin(self.run_statement(statement, transaction)).await? {
-            Response::Rows(rows) => copied_out(rows, options, progress).map(Response::CopyOut),
+            Response::Rows(rows) => copied_out(rows, options, progress, self.statement.statement_home()).map(Response::CopyOut),
             _ => Err(SqlError::new("0A000", "COPY query must have a RETURNING clause")),
         }
     }

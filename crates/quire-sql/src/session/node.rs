@@ -7,7 +7,10 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PeerLoad, Peers};
 use quire_kit::Shutdown;
+use quire_types::{Publication, TableId};
 
+use crate::SqlError;
+use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
 use crate::transaction::cluster::Question;
 use crate::transaction::open_sessions::{self, OpenSessions, State};
@@ -36,6 +39,11 @@ impl Engine {
         let terminate = Shutdown::new();
         self.open_sessions.relayed.lock().insert(pid, terminate.clone());
         RelayedSession { terminate, pid, all: self.open_sessions.clone() }
+    }
+
+    /// A table's newest Iceberg metadata. The caller has checked the role's rights.
+    pub fn publication(&self, table: TableId) -> BoxFuture<'_, Result<Option<Publication>, SqlError>> {
+        async move { self.client.publication(table).await.map_err(client_error) }.boxed()
     }
 
     /// This node among the others.

@@ -68,6 +68,11 @@ impl Session {
 
 /// 42P15 for one that names another schema.
 fn check_schema(element: &Command, schema: &str) -> Result<(), SqlError> {
+    if let Command::Pg(statement) = element
+        && let Some(what) = statement.alone()
+    {
+        return Err(SqlError::syntax(format!("{what} cannot be an element of a schema")));
+    }
     let name: Option<&ObjectName> = match element {
         Command::Sql(statement) => match statement.as_ref() {
             Statement::CreateTable(create) => Some(&create.name),

@@ -59,6 +59,8 @@ pub(crate) enum PgStatement {
         text: Option<String>,
     },
     CreateDatabase(CreateDatabase),
+    Clone(CloneTable),
+    Undrop(ObjectName),
     /// CREATE SCHEMA with what it is to hold.
     CreateSchema(Box<FilledSchema>),
     /// ALTER SCHEMA … RENAME TO
@@ -130,6 +132,8 @@ impl PgStatement {
         match self {
             PgStatement::CreateDatabase(_) => Some("CREATE DATABASE"),
             PgStatement::DropDatabase(_) => Some("DROP DATABASE"),
+            PgStatement::Clone(_) => Some("CREATE TABLE ... CLONE"),
+            PgStatement::Undrop(_) => Some("UNDROP TABLE"),
             PgStatement::Cluster(Cluster { table: None, .. }) => Some("CLUSTER"),
             PgStatement::Vacuum(Vacuum { tag: VACUUM, .. }) => Some(VACUUM),
             PgStatement::Reindex(reindex) => reindex.alone(),
@@ -179,6 +183,15 @@ pub(crate) enum IndexAction {
 pub(crate) struct CreateDatabase {
     pub(crate) name: Ident,
     pub(crate) options: Vec<(String, OptionValue)>,
+}
+
+/// CREATE TABLE … CLONE
+#[derive(Clone, Debug)]
+pub(crate) struct CloneTable {
+    pub(crate) name: ObjectName,
+    pub(crate) if_not_exists: bool,
+    pub(crate) source: ObjectName,
+    pub(crate) as_of: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -322,6 +335,12 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         let name = reader.ident()?;
         reader.word("WITH");
         PgStatement::CreateDatabase(CreateDatabase { name, options: database_options(&mut reader)? })
+    } else if begins(["UNDROP", "TABLE"]) {
+        PgStatement::Undrop(reader.name()?)
+    } else if begins(["CREATE", "TABLE"])
+        && let Some(clone) = clone_table(&mut reader)?
+    {
+        PgStatement::Clone(clone)
     } else if begins(["ALTER", "DATABASE"]) {
         PgStatement::AlterDatabase { name: reader.ident()?, action: alter_database(&mut reader)? }
     } else if begins(["ALTER", "SCHEMA"]) {
@@ -420,6 +439,14 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
     };
     reader.end()?;
     Ok(Some(statement))
+}
+
+/// `IF NOT EXISTS a CLONE b AS OF '…'`; `None` for any other CREATE TABLE.
+fn clone_table(reader: &mut Reader<'_>) -> Result<Option<CloneTable>, SqlError> {
+    let if_not_exists = reader.words(&["IF", "NOT", "EXISTS"]);
+    let Some(name) = reader.name().ok().filter(|_| reader.word("CLONE")) else { return Ok(None) };
+    let source = reader.name()?;
+    Ok(Some(CloneTable { name, if_not_exists, source, as_of: reader.words(&["AS", "OF"]).then(|| reader.string()).transpose()? }))
 }
 
 /// `LANGUAGE plpgsql $$ … $$`, in any order.
@@ -552,6 +579,7 @@ fn database_options(reader: &mut Reader<'_>) -> Result<Vec<(String, OptionValue)
     while reader.next().is_some() {
         let name = match reader.words(&["CONNECTION", "LIMIT"]) {
             true => "connection_limit".to_string(),
+            false if reader.words(&["AS", "OF"]) => "as of".to_string(),
             false => fold(&reader.ident()?),
         };
         reader.sign(&Token::Eq);

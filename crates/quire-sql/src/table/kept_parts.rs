@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
-use quire_types::{ColumnId, ROW_ID_COLUMN};
+use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN};
 
 /// Ids of columns are given out from 1 on, one for each that was ever defined: none comes near this.
 const FIRST_ID: u32 = 1 << 31;
 /// So many parts have ids at a time. Then they are given new ones, and pages under the old ones go when there is no room.
 const PARTS_MAX: usize = 16_384;
 
-/// An id for each part of a column's documents. Columns of several tables may share one, as their pages do not: a segment belongs to a table.
+/// An id for each part of a column's documents. Columns of several tables share one only if they read a segment alike: clones may
+/// have added different columns under the same id.
 #[derive(Default)]
 pub(crate) struct KeptParts {
     known: Mutex<Known>,
@@ -24,9 +25,9 @@ struct Known {
 
 impl KeptParts {
     /// `None` when all ids have been given out.
-    pub(crate) fn id(&self, column: ColumnId, part: String) -> Option<ColumnId> {
+    pub(crate) fn id(&self, column: &ColumnDef, part: String) -> Option<ColumnId> {
         let mut known = self.known.lock();
-        let key = (column, part);
+        let key = (column.id, format!("{part} {:?} {:?}", column.ty, column.missing));
         if let Some(id) = known.ids.get(&key) {
             return Some(*id);
         }
@@ -49,7 +50,11 @@ mod tests {
     #[test]
     fn no_id_stands_for_two_parts() {
         let parts = KeptParts::default();
-        let id = |column: u32, part: usize| parts.id(ColumnId(column), part.to_string()).expect("there are many");
+        let id = |column: u32, part: usize| {
+            parts
+                .id(&quire_types::ColumnDef::new(ColumnId(column), "", quire_types::SqlType::Jsonb), part.to_string())
+                .expect("there are many")
+        };
         let first = id(1, 0);
         assert_eq!(id(1, 0), first);
         assert_ne!(id(2, 0), first);

@@ -173,7 +173,7 @@ impl PageColumns {
     /// Why an object is not there: a segment that a new snapshot names is lost; another was compacted or truncated, and is kept no longer.
     async fn missing(&self, segment: &SegmentMeta, error: PageError) -> ScanError {
         let Ok(view) = self.client.snapshot().await else { return ScanError::Page(error) };
-        let named = view.tables.get(&segment.table).is_some_and(|rows| rows.segments.has(segment.id));
+        let named = view.tables.values().any(|rows| rows.segments.has(segment.id));
         match named {
             true => ScanError::Page(error),
             false => {
@@ -228,6 +228,10 @@ impl PageColumns {
         values: &ArrayRef,
     ) -> Result<Option<Order>, ScanError> {
         let page = PageId { segment: segment.id, row_group: row_group as u32, column };
+        // Clones may give a column that the segment lacks different values.
+        if segment.column_ordinal(column).is_none() {
+            return Ok(Order::stored(values));
+        }
         if let Some(order) = self.orders.lock().pages.get(&page) {
             return Ok(Some(order.clone()));
         }
@@ -358,7 +362,7 @@ impl ColumnSource for PageColumns {
     }
 
     fn part(&self, column: &ColumnDef, expr: &Arc<dyn PhysicalExpr>) -> Option<(ColumnId, Option<TakenMember>)> {
-        let id = self.parts.id(column.id, part_of_document(expr)?)?;
+        let id = self.parts.id(column, part_of_document(expr)?)?;
         let member = member_of_document(expr).filter(|_| column.ty == SqlType::Jsonb);
         let taken = |MemberOfDocument { path, needs, given_by, is_cast, ascends }| TakenMember { path, needs, given_by, is_cast, ascends };
         Some((id, member.map(taken)))

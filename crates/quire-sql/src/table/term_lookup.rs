@@ -85,7 +85,7 @@ impl TermLookup {
         let name = format!("terms {} {}", key.ty.name(), key.form.as_ref().map_or(0, |form| form.id));
         Some(TermLookup {
             index: index.to_string(),
-            kept_as: source.parts.id(key.reads[0].id, name)?,
+            kept_as: source.parts.id(&key.reads[0], name)?,
             wanted: Wanted::All(wanted),
             has_quick_filters: filters.iter().all(is_quick),
             key,

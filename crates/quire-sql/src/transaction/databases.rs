@@ -22,15 +22,26 @@ impl DatabaseViews {
                 SqlError::new("3D000", "the database of this session does not exist").with_detail("It seems to have just been dropped.")
             );
         }
-        let known = self.0.lock().get(&id).filter(|(all, _)| Arc::ptr_eq(all, &view.catalog)).map(|(_, own)| own.clone());
+        let known = self.0.lock().get(&id).cloned();
         let catalog = match known {
-            Some(own) => own,
-            None => {
-                let own = Arc::new(view.catalog.of_database(id));
-                self.0.lock().insert(id, (view.catalog.clone(), own.clone()));
-                own
-            }
+            Some((all, own)) if Arc::ptr_eq(&all, &view.catalog) => own,
+            known => self.make(id, &view.catalog, known.map(|(_, own)| own)),
         };
         Ok(Arc::new(View { lsn: view.lsn, catalog, tables: view.tables.clone() }))
+    }
+
+    fn make(&self, id: DatabaseId, all: &Arc<Catalog>, before: Option<Arc<Catalog>>) -> Arc<Catalog> {
+        let mut own = all.of_database(id);
+        // Cached plans stay good while these are the same objects.
+        if let Some(before) = before {
+            own.types = if own.types == before.types { before.types.clone() } else { own.types };
+            own.functions = if own.functions == before.functions { before.functions.clone() } else { own.functions };
+        }
+        let (own, mut known) = (Arc::new(own), self.0.lock());
+        if known.len() > 2 * all.databases.len() {
+            known.retain(|id, _| all.databases.contains_key(id));
+        }
+        known.insert(id, (all.clone(), own.clone()));
+        own
     }
 }

@@ -79,8 +79,7 @@ impl ScopeCell {
 impl Transaction {
     /// Whose a view is and who may do what with it, for one that is made anew.
     pub(crate) fn rights_on(&self, id: TableId) -> (RoleId, Vec<(RightsTarget, Arc<[Grant]>)>) {
-        let is_on = |target: &RightsTarget| matches!(target, RightsTarget::Relation(of) | RightsTarget::Column(of, _) if *of == id);
-        let grants = self.catalog().access.grants.iter().filter(|(on, _)| is_on(on));
+        let grants = self.catalog().access.grants.of(RightsTarget::Relation(id));
         (self.catalog().owner_of(RightsTarget::Relation(id)), grants.map(|(on, grants)| (*on, grants.clone())).collect())
     }
 

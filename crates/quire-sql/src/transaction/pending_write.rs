@@ -8,7 +8,7 @@ use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{KeyAssert, Lsn, RowId, RowIds, RowSet, SegmentMeta, TableId, TableWrite, WriteCheckedAt, bytes_of_rows, compact};
+use quire_types::{KeyAssert, Lsn, RowId, RowIds, RowSet, SegmentMeta, Share, TableId, TableWrite, WriteCheckedAt, bytes_of_rows, compact};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -91,6 +91,8 @@ pub(crate) struct PendingWrite {
     pub(crate) unwritten: bool,
     /// Ids of rows in `batches` that statements under way still use.
     pub(crate) pinned: PinnedIds,
+    /// The segments of another table with which this new table begins.
+    pub(crate) share: Option<Arc<Share>>,
 }
 
 impl PendingWrite {
@@ -127,7 +129,7 @@ impl PendingWrite {
     /// True when it changes nothing.
     pub(crate) fn is_empty(&self) -> bool {
         let claims = self.unwritten || !self.key_reads.is_empty();
-        !self.truncate && !claims && self.batches.is_empty() && self.segments.is_empty() && self.deleted.is_empty()
+        !self.truncate && !claims && self.share.is_none() && self.batches.is_empty() && self.segments.is_empty() && self.deleted.is_empty()
     }
 
     /// Rows with these keys are new, or such rows go: nobody else may have a say in them between the view at this LSN and the commit.
@@ -265,6 +267,7 @@ impl PendingWrite {
             key_reads,
             all_key_reads: self.key_reads.all.is_some(),
             unwritten: self.unwritten,
+            share: self.share.as_deref().cloned().map(Box::new),
             checked_at: WriteCheckedAt {
                 keys: keys_at,
                 key_reads: key_reads_at,

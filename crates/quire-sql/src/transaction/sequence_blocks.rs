@@ -89,9 +89,9 @@ impl Blocks {
     /// The value that this node gave out last, when it has the sequence's latest values.
     pub(super) fn given_out(&self, sequence: &SequenceDef) -> Option<SequencePosition> {
         let block = self.of_epoch(sequence)?;
-        let (first, _) = block.runs.front()?;
-        let (last, count) = block.runs.back()?;
-        let end = i128::from(*last) + i128::from(block.increment) * i128::from(count.saturating_sub(1));
+        // Other nodes may have given out values between two runs.
+        let (first, count) = block.runs.back()?;
+        let end = i128::from(*first) + i128::from(block.increment) * i128::from(count.saturating_sub(1));
         if end != i128::from(sequence.position.last) {
             return None;
         }

@@ -11,7 +11,7 @@ use quire_client::{PastPoint, SessionLocks, View};
 use quire_scan::OwnRows;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,
-    Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TxnId,
+    Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
 };
 
 use crate::SqlError;
@@ -274,8 +274,11 @@ impl Transaction {
     /// The schema of temporary tables, made when there is none.
     pub(crate) fn temp_schema(&mut self, backend_pid: i32) -> Arc<SchemaDef> {
         let database = self.catalog.database;
-        let new = || Arc::new(SchemaDef { id: TEMP_SCHEMA, name: format!("pg_temp_{backend_pid}"), database });
-        Arc::make_mut(&mut self.catalog).schemas.entry(TEMP_SCHEMA).or_insert_with(new).clone()
+        if !self.catalog.schemas.contains_key(&TEMP_SCHEMA) {
+            let schema = SchemaDef { id: TEMP_SCHEMA, name: format!("pg_temp_{backend_pid}"), database };
+            Arc::make_mut(&mut self.catalog).schemas.insert(TEMP_SCHEMA, Arc::new(schema));
+        }
+        self.catalog.schemas[&TEMP_SCHEMA].clone()
     }
 
     /// Takes the temporary table of a name out of sight. Its rows stay.
@@ -352,7 +355,7 @@ impl Transaction {
         let is_good = |table: &Arc<TableDef>, write: &PendingWrite| {
             table.accepts_writes_of(write.version) || write.only_references() && table.accepts_reads_of(write.version)
         };
-        let altered = self.writes.iter().find(|(id, write)| !catalog.tables.get(id).is_some_and(|table| is_good(table, write)));
+        let altered = self.writes.iter().find(|(id, write)| !catalog.tables.get(*id).is_some_and(|table| is_good(table, write)));
         if let Some((id, _)) = altered {
             let old = self.catalog.clone();
             return Err(outcome_error(&Outcome::SchemaConflict { table: *id }, |id| old.tables.get(&id).cloned()));
@@ -481,6 +484,24 @@ impl Transaction {
             Arc::make_mut(&mut self.catalog).apply(&change);
             Arc::make_mut(&mut self.changes).push(change);
         }
+        Ok(())
+    }
+
+    /// Records changes that make copies of objects, which bring their own owners and rights.
+    pub(crate) fn copy(&mut self, what: &str, changes: Vec<CatalogChange>) -> Result<(), SqlError> {
+        self.check_writable(what)?;
+        self.write_snapshot.get_or_insert(self.view.lsn);
+        changes.iter().for_each(|change| Arc::make_mut(&mut self.catalog).apply(change));
+        Arc::make_mut(&mut self.changes).extend(changes);
+        Ok(())
+    }
+
+    /// Gives a new table the segments of a table in `source`. Only the statement under way sees their rows, so it must be the last one.
+    pub(crate) fn share(&mut self, what: &str, table: &TableDef, share: Share, source: &View) -> Result<(), SqlError> {
+        let segments = source.tables.get(&share.from).map(|rows| rows.segments.clone()).unwrap_or_default();
+        let rows = TableView { next_row_id: share.next_row_id, segments, deleted: share.deleted.clone(), ..TableView::default() };
+        Arc::make_mut(&mut self.view).tables.insert(table.id, Arc::new(rows));
+        self.write(what, table.id, table.version)?.share = Some(Arc::new(share));
         Ok(())
     }
 

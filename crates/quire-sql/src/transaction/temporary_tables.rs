@@ -14,7 +14,6 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::names::required_rights::schema_of;
 use crate::transaction::pending_write::PendingWrite;
 
 /// A session's temporary tables and views, between transactions.
@@ -121,7 +120,7 @@ impl TempObjects {
 }
 
 pub(crate) fn is_temporary_relation(id: TableId, catalog: &Catalog) -> bool {
-    schema_of(id, catalog) == Some(TEMP_SCHEMA)
+    catalog.schema_of(id) == Some(TEMP_SCHEMA)
 }
 
 /// Whether a change is of a temporary object of this catalog.

@@ -15,7 +15,7 @@ use quire_types::{Change, LogTime, Lsn, Term, View};
 
 use super::names::{CheckpointName, Listing, Names};
 use super::queue::rows_of;
-use super::segment_descriptions::{Described, segments};
+use super::segment_descriptions::Described;
 use super::upload::Archived;
 use super::{ArchiveError, encoding, names};
 use crate::raft::Horizon;
@@ -174,7 +174,7 @@ impl Checkpointer {
 impl Checkpointer {
     /// Gives up what was before a checkpoint, unless somebody reads it.
     async fn move_horizon(&self, to: &CheckpointName) -> Result<(), ArchiveError> {
-        let is_read = self.retired.readers.need(to.lsn, self.history);
+        let is_read = self.retired.readers.need_objects(to.lsn, self.history);
         if to.lsn <= self.replica.published().agreed().terms().horizon.lsn || is_read {
             return Ok(());
         }
@@ -215,7 +215,10 @@ pub(crate) async fn write(
         parts.write(described.missing(view), |key, changes, bytes| described.add(key, changes, bytes)).await?;
         done.bytes += described.bytes();
         done.described_in = described.keys();
-        done.segments = segments(view).map(|segment| segment.id.0).collect();
+        done.segments = view.places().map(|(_, segment)| segment.id.0).collect();
+        if view.places().any(|(table, segment)| table != segment.table) {
+            done.tables = view.places().map(|(table, _)| table.0).collect();
+        }
     }
     encoding::put(objects, &names::done(&prefix), encoding::encode_done(&done)).await?;
     Ok(done.bytes)

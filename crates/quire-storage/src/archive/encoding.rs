@@ -13,6 +13,8 @@ use super::ArchiveError;
 const FORMAT: u8 = 1;
 /// Of a checkpoint that names segments which others describe: who does not know that would restore a database without them.
 const FORMAT_OF_NAMES: u8 = 2;
+/// Of a checkpoint whose tables share segments.
+const FORMAT_OF_SHARES: u8 = 3;
 const HEAD_BYTES: usize = 9;
 /// Largest part, uncompressed: what an entry can bring, and as much again as a part has before it is closed.
 const RAW_BYTES_MAX: usize = 1 << 30;
@@ -23,7 +25,8 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
 
 /// The last object of a checkpoint.
 pub(crate) fn encode_done(done: &v1::ArchiveCheckpoint) -> Bytes {
-    encode_as(if done.segments.is_empty() { FORMAT } else { FORMAT_OF_NAMES }, done)
+    let of_names = if done.tables.is_empty() { FORMAT_OF_NAMES } else { FORMAT_OF_SHARES };
+    encode_as(if done.segments.is_empty() { FORMAT } else { of_names }, done)
 }
 
 fn encode_as(format: u8, message: &impl Message) -> Bytes {
@@ -40,7 +43,7 @@ fn decode<M: Message + Default>(mut bytes: Bytes) -> Result<M, String> {
         return Err("it is too short".into());
     }
     let format = bytes.get_u8();
-    if format != FORMAT && format != FORMAT_OF_NAMES {
+    if !(FORMAT..=FORMAT_OF_SHARES).contains(&format) {
         return Err(format!("it has format {format}, which only a later version of Quire reads"));
     }
     if bytes.get_u64() != page_checksum(&bytes) {

@@ -189,7 +189,7 @@ impl Identity {
         if !listing.changes.is_empty() || !listing.checkpoints.is_empty() {
             return Ok(true);
         }
-        let named: HashSet<String> = view.tables.values().flat_map(|rows| rows.segments.iter()).map(|segment| key_of(segment)).collect();
+        let named: HashSet<String> = view.segments().map(|segment| key_of(segment)).collect();
         Ok(!named.is_empty() && self.objects.list("segments").await?.iter().any(|object| named.contains(&object.key)))
     }
 

@@ -14,7 +14,7 @@ use quire_kit::task;
 use quire_log::Level;
 use quire_objects::Objects;
 use quire_proto::v1;
-use quire_types::{Change, LogTime, Lsn, RowId, TableId, View};
+use quire_types::{Change, LogTime, Lsn, RowId, Segments, TableId, View};
 
 use crate::archive::ArchiveError;
 use crate::archive::clock_steps::{self, Step};
@@ -44,7 +44,7 @@ pub(crate) struct Past {
     objects: Objects,
     kept: Mutex<VecDeque<(Arc<Point>, Instant)>>,
     /// One at a time: each takes as much memory as a restore.
-    making: tokio::sync::Mutex<()>,
+    making: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The database at one LSN.
@@ -85,16 +85,25 @@ impl Point {
 
 impl Past {
     pub(crate) fn new(replica: Arc<Replica>, store: Arc<dyn OrderedStore>, objects: Objects) -> Past {
-        Past { replica, store, objects, kept: Mutex::default(), making: tokio::sync::Mutex::default() }
+        Past { replica, store, objects, kept: Mutex::default(), making: Arc::default() }
     }
 
     /// The database at a point, as far as this node has applied the log.
-    pub(crate) async fn at(&self, target: RestoreTarget) -> Result<Arc<Point>, PastError> {
+    pub(crate) async fn at(self: &Arc<Self>, target: RestoreTarget) -> Result<Arc<Point>, PastError> {
         self.check(target)?;
         if let Some(point) = self.find(target) {
             return Ok(point);
         }
-        let _one = self.making.lock().await;
+        let (past, turn) = (self.clone(), self.making.clone().lock_owned().await);
+        // A caller that gives up and asks again finds the point made.
+        let making = task::spawn("earlier point", async move {
+            let _turn = turn;
+            Box::pin(past.make_and_keep(target)).await
+        });
+        making.await.map_err(|error| PastError::Archive(error.to_string()))?
+    }
+
+    async fn make_and_keep(&self, target: RestoreTarget) -> Result<Arc<Point>, PastError> {
         if let Some(point) = self.find(target) {
             return Ok(point);
         }
@@ -116,10 +125,17 @@ impl Past {
     }
 
     /// The rows of a delta batch that a snapshot names and nobody keeps any more beside the archive.
-    pub(crate) async fn delta(&self, lsn: Lsn, table: TableId, first: RowId) -> Option<Bytes> {
+    pub(crate) async fn delta(self: &Arc<Self>, lsn: Lsn, table: TableId, first: RowId) -> Option<Bytes> {
         let point =
             self.at(RestoreTarget::Lsn(lsn)).await.inspect_err(|error| tracing::debug!(%error, %lsn, "no rows of an old snapshot")).ok()?;
         point.rows.get(&(table, first)).cloned()
+    }
+
+    /// The manifest of a table in an old snapshot; empty if that cannot be read any more.
+    pub(crate) async fn segments(self: &Arc<Self>, lsn: Lsn, table: TableId) -> Arc<Segments> {
+        let point =
+            self.at(RestoreTarget::Lsn(lsn)).await.inspect_err(|error| tracing::debug!(%error, %lsn, "no manifest of an old snapshot"));
+        point.ok().and_then(|point| Some(point.view.tables.get(&table)?.segments.clone())).unwrap_or_default()
     }
 
     /// Forgets what nobody has read for a time.
@@ -186,10 +202,16 @@ impl Past {
         // First the queue: what has left it by then is listed.
         let store = self.store.clone();
         let queued = task::blocking(move || queue::first(store.as_ref())).await?;
-        let listing = Names::of(&log).list(&self.objects).await?;
+        let names = Names::of(&log);
+        let checkpoints = names.checkpoints(&self.objects).await?;
+        let newest = match Box::pin(base(&self.objects, &checkpoints, Some(Lsn(1)), target)).await {
+            Ok(newest) => newest,
+            Err(error) => return Ok(Err(error.into())),
+        };
+        let listing = names.with_changes(&self.objects, checkpoints, newest.as_ref().map_or(Lsn(0), |checkpoint| checkpoint.lsn)).await?;
         let first = listing.first_change().into_iter().chain(queued).min();
         let replay = async {
-            let base = base(&self.objects, &listing, first, target).await?;
+            let base = if newest.is_some() { newest } else { base(&self.objects, &listing, first, target).await? };
             let replay = Replay::new(Rows::default()).begin(&self.objects, &log, base.as_ref()).await?;
             replay.go_on(&self.objects, &log, &listing, target).await
         };

@@ -73,6 +73,12 @@ pub(crate) fn after(store: &dyn OrderedStore, after: Lsn, bytes_max: usize) -> R
     }
 }
 
+/// The decisions from `first` to `last` that are here, without their rows.
+pub(crate) fn between(store: &dyn OrderedStore, first: Lsn, last: Lsn) -> Result<Vec<v1::Decided>, ArchiveError> {
+    let found = store.scan(Family::Archive, &key(first), Some(&key(Lsn(last.0 + 1))), usize::MAX)?;
+    found.into_iter().map(|(_, value)| read(value)).collect()
+}
+
 /// The first decision that is here.
 pub(crate) fn first(store: &dyn OrderedStore) -> Result<Option<Lsn>, ArchiveError> {
     let first = store.scan(Family::Archive, &key(Lsn(0)), None, 1)?.pop();

@@ -93,7 +93,7 @@ impl<F: Follower> Replay<F> {
                 descriptions.add(part);
             }
             let missing = || RestoreError::Archive(format!("{} names segments that are described nowhere", from.prefix));
-            let changes = descriptions.take(&done.segments).ok_or_else(missing)?;
+            let changes = descriptions.take(&done).ok_or_else(missing)?;
             self = self.take_all(vec![v1::Decided { lsn: done.lsn, at_us: done.at_us, changes, ..Default::default() }]).await?;
         }
         // A database without anything in it has no parts.
@@ -174,7 +174,7 @@ fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) ->
 }
 
 /// Gives objects of the archive in order, and fetches many at once. An object that cannot be read is an error only when its turn comes.
-struct ReadAhead<'a> {
+pub(super) struct ReadAhead<'a> {
     objects: &'a Objects,
     log: &'a str,
     /// Keys and lengths.
@@ -183,12 +183,12 @@ struct ReadAhead<'a> {
 }
 
 impl<'a> ReadAhead<'a> {
-    fn new(objects: &'a Objects, log: &'a str, unread: VecDeque<(String, u64)>) -> ReadAhead<'a> {
+    pub(super) fn new(objects: &'a Objects, log: &'a str, unread: VecDeque<(String, u64)>) -> ReadAhead<'a> {
         ReadAhead { objects, log, unread, fetched: VecDeque::new() }
     }
 
     /// The decisions in the next object; `None` after the last object.
-    async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
+    pub(super) async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
         if self.fetched.is_empty() {
             self.fetch().await;
         }

@@ -431,7 +431,7 @@ async fn check_segments(objects: &Objects, view: &View) -> Result<(), RestoreErr
 /// Those that are not there in their length, and how many there are in all.
 pub(crate) async fn missing_segments(objects: &Objects, view: &View) -> Result<(Vec<Arc<SegmentMeta>>, usize), RestoreError> {
     let found: HashMap<String, u64> = objects.list("segments").await?.into_iter().map(|object| (object.key, object.bytes)).collect();
-    let segments: Vec<&Arc<SegmentMeta>> = view.tables.values().flat_map(|rows| rows.segments.iter()).collect();
+    let segments: Vec<&Arc<SegmentMeta>> = view.segments().collect();
     let missing = segments.iter().filter(|segment| found.get(&key_of(segment)) != Some(&segment.bytes));
     Ok((missing.map(|segment| Arc::clone(segment)).collect(), segments.len()))
 }

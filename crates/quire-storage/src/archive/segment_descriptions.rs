@@ -18,18 +18,13 @@ struct Part {
     bytes: u64,
 }
 
-/// All segments of a view, table by table.
-pub(super) fn segments(view: &View) -> impl Iterator<Item = &Arc<SegmentMeta>> {
-    view.tables.values().flat_map(|rows| rows.segments.iter())
-}
-
 impl Described {
     /// Segments of the view that no part describes. Parts of which less than half is still in the view are left behind: a restore reads whole ones.
     pub(super) fn missing(&mut self, view: &View) -> Vec<Change> {
-        let named: HashSet<SegmentId> = segments(view).map(|segment| segment.id).collect();
+        let named: HashSet<SegmentId> = view.segments().map(|segment| segment.id).collect();
         self.0.retain(|part| 2 * part.segments.iter().filter(|segment| named.contains(segment)).count() >= part.segments.len());
         let is_missing = |segment: &&Arc<SegmentMeta>| !self.0.iter().any(|part| part.segments.contains(&segment.id));
-        segments(view).filter(is_missing).cloned().map(Change::SegmentAdded).collect()
+        view.segments().filter(is_missing).cloned().map(Change::SegmentAdded).collect()
     }
 
     /// A new part has these.
@@ -49,19 +44,27 @@ impl Described {
 
 /// Puts together what the parts of a checkpoint describe.
 #[derive(Default)]
-pub(super) struct Descriptions(HashMap<u64, v1::Change>);
+pub(super) struct Descriptions(HashMap<u64, v1::SegmentMeta>);
 
 impl Descriptions {
     pub(super) fn add(&mut self, part: Vec<v1::Decided>) {
         for change in part.into_iter().flat_map(|decided| decided.changes) {
-            if let Some(Kind::SegmentAdded(segment)) = &change.change {
-                self.0.insert(segment.id, change);
+            if let Some(Kind::SegmentAdded(segment)) = change.change {
+                self.0.insert(segment.id, segment);
             }
         }
     }
 
-    /// These segments join, in this order; `None` if one is described nowhere.
-    pub(super) fn take(mut self, segments: &[u64]) -> Option<Vec<v1::Change>> {
-        segments.iter().map(|segment| self.0.remove(segment)).collect()
+    /// The changes by which the segments of a checkpoint join their tables; `None` if one is described nowhere.
+    pub(super) fn take(mut self, done: &v1::ArchiveCheckpoint) -> Option<Vec<v1::Change>> {
+        let mut first_tables = HashMap::new();
+        let mut change = |at: usize, id: u64| {
+            let Some(&table) = done.tables.get(at) else { return self.0.remove(&id).map(Kind::SegmentAdded) };
+            Some(match *first_tables.entry(id).or_insert(table) {
+                from if from != table => Kind::SegmentShared(v1::change::SegmentShared { table, from, segment: id }),
+                _ => Kind::SegmentAdopted(v1::change::SegmentAdopted { table, segment: Some(self.0.remove(&id)?) }),
+            })
+        };
+        done.segments.iter().enumerate().map(|(at, id)| Some(v1::Change { change: Some(change(at, *id)?) })).collect()
     }
 }

@@ -211,7 +211,7 @@ pub(crate) async fn claim(objects: &Objects, log: &str) -> Result<Option<String>
 
 /// Gives a log that is restored from the state `view` of another one its number. From then on nobody else removes the segments of that.
 pub(crate) async fn begin(objects: &Objects, log: &str, parent: &str, view: &View) -> Result<Timeline, ArchiveError> {
-    let segments = view.tables.values().flat_map(|rows| rows.segments.iter());
+    let segments = view.segments();
     let restored = v1::RestoredLog {
         log: log.to_string(),
         parent: parent.to_string(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt};
 use quire_objects::{ObjectError, Objects};
-use quire_types::{LogTime, Lsn, PAGE_BYTES_MAX, SegmentMeta, TableId, View, page_checksum};
+use quire_types::{LogTime, Lsn, PAGE_BYTES_MAX, SegmentMeta, View, page_checksum};
 
 use super::heartbeats::{self, Heartbeat};
 use super::names::{CheckpointName, Listing};
@@ -87,9 +87,8 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
         return Err(RestoreError::Archive(problems.join("; ")));
     };
     let (missing, segments) = missing_segments(&objects, &view).await?;
-    problems.extend(
-        missing.iter().map(|segment| format!("{} is not there as it was written ({})", key_of(segment), table_of(&view, segment.table))),
-    );
+    problems
+        .extend(missing.iter().map(|segment| format!("{} is not there as it was written ({})", key_of(segment), table_of(&view, segment))));
     if options.reads_pages {
         problems.extend(Box::pin(damaged_segments(&objects, &view)).await?);
     }
@@ -102,7 +101,7 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
         tables: view.tables.len(),
         rows: view.tables.values().map(|rows| rows.row_count()).sum(),
         segments,
-        bytes: view.tables.values().flat_map(|rows| rows.segments.iter()).map(|segment| segment.bytes).sum(),
+        bytes: view.segments().map(|segment| segment.bytes).sum(),
         heartbeat,
         problems,
     })
@@ -158,18 +157,18 @@ async fn read(
     Ok(Stretch { first, first_at, begins, view: end.view, at: end.at, hole })
 }
 
-fn table_of(view: &View, table: TableId) -> String {
+fn table_of(view: &View, segment: &SegmentMeta) -> String {
+    let table = view.places().find(|(_, other)| other.id == segment.id).map_or(segment.table, |(table, _)| table);
     view.catalog.tables.get(&table).map_or_else(|| format!("table {table}"), |def| format!("table {}", def.name))
 }
 
 async fn damaged_segments(objects: &Objects, view: &View) -> Result<Vec<String>, RestoreError> {
-    let segments = view.tables.values().flat_map(|rows| rows.segments.iter().cloned());
+    let segments = view.segments().cloned();
     let look = |segment: std::sync::Arc<SegmentMeta>| {
-        let table = table_of(view, segment.table);
         async move {
             match damage(objects, &segment).await {
                 Ok(0) => Ok(None),
-                Ok(pages) => Ok(Some(format!("{pages} pages of {} are damaged ({table})", key_of(&segment)))),
+                Ok(pages) => Ok(Some(format!("{pages} pages of {} are damaged ({})", key_of(&segment), table_of(view, &segment)))),
                 // It has been said that it is not there.
                 Err(ObjectError::NotFound { .. } | ObjectError::TooShort { .. }) => Ok(None),
                 Err(error) => Err(RestoreError::from(error)),

@@ -84,7 +84,9 @@ pub(crate) fn is_dense(segment: &SegmentMeta) -> bool {
 /// The most useful thing to do to the table, if there is one.
 pub(crate) fn choose(def: &TableDef, rows: &TableView, counted: &CountedRows, pass: u64) -> Option<Job> {
     let worn = rows.segments.iter().find(|s| may_be_worn(s, &rows.deleted, counted.get(&s.id), pass));
-    worn.cloned().map(Job::Rewrite).or_else(|| merge(def, rows))
+    // A clone that has only shared segments would copy them by a merge.
+    let has_own = || rows.segments.iter().any(|segment| segment.table == def.id);
+    worn.cloned().map(Job::Rewrite).or_else(|| has_own().then(|| merge(def, rows))?)
 }
 
 fn may_be_worn(segment: &SegmentMeta, deleted: &RowSet, counted: Option<&Counted>, pass: u64) -> bool {

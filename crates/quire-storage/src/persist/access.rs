@@ -2,7 +2,8 @@
 
 use quire_proto::v1::state_record::Record;
 use quire_types::{
-    Access, AccessChange, CatalogChange, Change, DatabaseChange, DefaultsFor, FIRST_ROLE, ObjectKind, RightsTarget, RoleId, TableId, View,
+    Access, AccessChange, CatalogChange, Change, DatabaseChange, DefaultsFor, FIRST_DATABASE, FIRST_ROLE, ObjectKind, RightsTarget, RoleId,
+    TableId, View,
 };
 
 use super::{clear, key, put};
@@ -29,6 +30,9 @@ pub(super) fn writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) 
         CatalogChange::DropSchema(id) => out.extend([b'v', b'w'].map(|prefix| clear(prefix, &[id.0.into()]))),
         CatalogChange::Database(DatabaseChange { was: Some(database), now: None }) => {
             out.extend([b'v', b'w'].map(|prefix| clear(prefix, &[database.id.0.into()])));
+// The defaults of all databases, from below level 6, lie under the id of the first.
+let general = view.catalog.access.defaults.iter().filter(|(of, _)| database.id == FIRST_DATABASE.0 && of.schema.is_none() && of.database.is_none());
+out.extend(general.map(|(of, now)| write(&AccessChange::Defaults { of: *of, was: None, now: Some(now.clone()) })));
         }
         CatalogChange::CreateSchema(_)
         | CatalogChange::RenameSchema { .. }
@@ -49,7 +53,7 @@ pub(super) fn writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) 
 
 fn column_grants(view: &View, table: TableId) -> impl Iterator<Item = AccessChange> {
     let of_table = move |on: &RightsTarget| matches!(on, RightsTarget::Column(id, _) if *id == table);
-    let grants = view.catalog.access.grants.iter().filter(move |(on, _)| of_table(on));
+    let grants = view.catalog.access.grants.of(RightsTarget::Relation(table)).filter(move |(on, _)| of_table(on));
     grants.map(|(on, grants)| AccessChange::Grants { on: *on, was: None, now: Some(grants.clone()) })
 }
 

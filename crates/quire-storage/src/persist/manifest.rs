@@ -3,11 +3,14 @@
 //! From level 5 on each segment's description is written once, under its id, and the manifest has its name only. A description stays for as long
 //! as somebody may read the database as it was when the segment was there: compute nodes ask for it then. Before, the record in the manifest was
 //! the description, and for segments from that time it still is until they leave.
+//!
+//! From level 8 on several manifests may have a segment. It has left when the last of them lets go of it, and a clone of an earlier point brings it back.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use prost::Message;
+use quire_log::Level;
 use quire_proto::v1::{self, state_record as r};
 use quire_types::{Change, LogTime, Lsn, SegmentId, SegmentMeta, TableId};
 
@@ -16,18 +19,21 @@ use crate::store::{Family, OrderedStore, Write};
 
 const DESCRIPTION: u8 = b'S';
 const PLACE: u8 = b'e';
+/// Descriptions of segments that left, from level 8 on: a day of seals would be gigabytes. Older ones are read from the archive.
+const LEFT_MAX: usize = 4096;
 
 /// What must be known of the stored manifests to change them, without reading them again.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Manifests {
     /// Where in the manifest each segment's record lies.
-    places: HashMap<SegmentId, Place>,
+    places: HashMap<TableId, HashMap<SegmentId, Place>>,
+    /// How many manifests have each segment.
+    uses: HashMap<SegmentId, u32>,
     /// Those that have a description of their own, also after they left.
     described: HashSet<SegmentId>,
-    /// Those that left and can still be read, by the entry that took them out.
+    /// Those that left and are still described, by the entry that took them out.
     left: BTreeSet<(Lsn, SegmentId)>,
-    /// New descriptions are records of their own.
-    are_split: bool,
+    pub(super) level: Level,
 }
 
 /// Table, LSN and ordinal.
@@ -42,30 +48,57 @@ fn description(segment: &SegmentMeta) -> Write {
 }
 
 impl Manifests {
-    /// From now on, as level 5 has it.
-    pub(super) fn split(&mut self) {
-        self.are_split = true;
-    }
-
-    /// A segment joins at this LSN and ordinal.
-    pub(super) fn add(&mut self, segment: &Arc<SegmentMeta>, (lsn, ordinal): (Lsn, u64), out: &mut Vec<Write>) {
-        let place = (segment.table, lsn.0, ordinal);
-        self.places.insert(segment.id, place);
-        if !self.are_split {
+    /// A segment joins a table's manifest at this LSN and ordinal.
+    pub(super) fn add(&mut self, table: TableId, segment: &Arc<SegmentMeta>, (lsn, ordinal): (Lsn, u64), out: &mut Vec<Write>) {
+        let place = (table, lsn.0, ordinal);
+        if self.described.contains(&segment.id) && !self.has(segment.id) {
+            self.left.retain(|(_, left)| *left != segment.id);
+        }
+        self.place(segment.id, place);
+        if self.level < Level::FIFTH {
             return out.push(put(place_key(place), r::Record::Change((&Change::SegmentAdded(segment.clone())).into())));
         }
-        self.described.insert(segment.id);
-        out.extend([description(segment), put(place_key(place), r::Record::Named(segment.id.0))]);
+        if self.described.insert(segment.id) {
+            out.push(description(segment));
+        }
+        out.push(put(place_key(place), r::Record::Named(segment.id.0)));
     }
 
-    /// A segment is in no manifest any more.
-    pub(super) fn remove(&mut self, segment: SegmentId, out: &mut Vec<Write>) {
-        out.extend(self.places.remove(&segment).map(|place| Write::Delete(Family::State, place_key(place))));
+    /// Whether any manifest has the segment.
+    pub(crate) fn has(&self, segment: SegmentId) -> bool {
+        self.uses.contains_key(&segment)
+    }
+
+    /// How many segments a table has.
+    pub(super) fn count(&self, table: TableId) -> usize {
+        self.places.get(&table).map_or(0, HashMap::len)
+    }
+
+    fn place(&mut self, segment: SegmentId, place: Place) {
+        if self.places.entry(place.0).or_default().insert(segment, place).is_none() {
+            *self.uses.entry(segment).or_default() += 1;
+        }
+    }
+
+    /// A segment leaves a table's manifest.
+    pub(super) fn remove(&mut self, table: TableId, segment: SegmentId, out: &mut Vec<Write>) {
+        let Some(place) = self.places.get_mut(&table).and_then(|places| places.remove(&segment)) else { return };
+        out.push(Write::Delete(Family::State, place_key(place)));
+        self.release(segment);
+        if self.count(table) == 0 {
+            self.places.remove(&table);
+        }
     }
 
     /// The table's manifest is gone.
     pub(super) fn forget(&mut self, table: TableId) {
-        self.places.retain(|_, (of, ..)| *of != table);
+        self.places.remove(&table).unwrap_or_default().into_keys().for_each(|segment| self.release(segment));
+    }
+
+    fn release(&mut self, segment: SegmentId) {
+        if let Some(uses @ 2..) = self.uses.remove(&segment) {
+            self.uses.insert(segment, uses - 1);
+        }
     }
 
     /// Notes what left by the entry at `lsn`, from level 5 on.
@@ -76,6 +109,9 @@ impl Manifests {
             if self.described.insert(segment.id) {
                 out.push(description(segment));
             }
+        }
+        while self.level >= Level::EIGHTH && self.left.len() > LEFT_MAX {
+            out.extend(self.left.pop_first().and_then(|(_, segment)| self.undescribe(segment)));
         }
     }
 
@@ -89,7 +125,7 @@ impl Manifests {
 
     /// Nobody has ever read what left.
     pub(crate) fn settle(&mut self, out: &mut Vec<Write>) {
-        let gone: Vec<SegmentId> = self.described.iter().filter(|segment| !self.places.contains_key(segment)).copied().collect();
+        let gone: Vec<SegmentId> = self.described.iter().filter(|segment| !self.has(**segment)).copied().collect();
         out.extend(gone.into_iter().filter_map(|segment| self.undescribe(segment)));
     }
 
@@ -101,7 +137,9 @@ impl Manifests {
 /// Reads manifests record by record, in the order of their keys: descriptions come first.
 #[derive(Default)]
 pub(super) struct Loading {
-    pub(super) manifests: Manifests,
+    manifests: Manifests,
+    /// When each segment left last.
+    left: HashMap<SegmentId, Lsn>,
     descriptions: HashMap<SegmentId, Arc<SegmentMeta>>,
 }
 
@@ -112,26 +150,32 @@ impl Loading {
     }
 
     pub(super) fn left(&mut self, retired: &r::Retired) {
-        self.manifests.left.insert((Lsn(retired.lsn), SegmentId(retired.segment)));
+        self.left.insert(SegmentId(retired.segment), Lsn(retired.lsn));
+    }
+
+    pub(super) fn finish(self) -> Manifests {
+        let Loading { manifests, left, .. } = self;
+        let left = left.into_iter().filter(|(segment, _)| manifests.described.contains(segment) && !manifests.has(*segment));
+        Manifests { left: left.map(|(segment, lsn)| (lsn, segment)).collect(), ..manifests }
     }
 
     /// A segment of a manifest, by its name.
-    pub(super) fn named(&mut self, key: &[u8], segment: SegmentId) -> Result<Arc<SegmentMeta>, LoadError> {
+    pub(super) fn named(&mut self, key: &[u8], segment: SegmentId) -> Result<Change, LoadError> {
         let segment = self.descriptions.get(&segment).cloned().ok_or(LoadError::Damaged("segment without a description"))?;
-        self.place(key, &segment)?;
-        Ok(segment)
+        Ok(Change::joined(self.place(key, &segment)?, segment))
     }
 
-    /// Notes where a segment's record lies.
-    pub(super) fn place(&mut self, key: &[u8], segment: &SegmentMeta) -> Result<(), LoadError> {
+    /// Notes where a segment's record lies, and returns the table.
+    pub(super) fn place(&mut self, key: &[u8], segment: &SegmentMeta) -> Result<TableId, LoadError> {
         let number = |from: usize| Some(u64::from_be_bytes(key.get(from..from + 8)?.try_into().ok()?));
-        let (lsn, ordinal) = number(9).zip(number(17)).ok_or(LoadError::Damaged("key of a segment"))?;
-        self.manifests.places.insert(segment.id, (segment.table, lsn, ordinal));
-        Ok(())
+        let ((table, lsn), ordinal) = number(1).zip(number(9)).zip(number(17)).ok_or(LoadError::Damaged("key of a segment"))?;
+        let table = TableId(table as u32);
+        self.manifests.place(segment.id, (table, lsn, ordinal));
+        Ok(table)
     }
 }
 
-/// What a segment is like that may have left; `None` when nobody may read it any more.
+/// What a segment is like that may have left; `None` when it left long ago.
 pub(crate) fn find(store: &dyn OrderedStore, segment: SegmentId) -> Result<Option<v1::SegmentMeta>, LoadError> {
     let Some(value) = store.get(Family::State, &key(DESCRIPTION, &[segment.0]))? else { return Ok(None) };
     match v1::StateRecord::decode(value).map(|record| record.record) {

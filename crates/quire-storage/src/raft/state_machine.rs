@@ -191,6 +191,7 @@ impl StateMachine {
         applied.check_level().map_err(persist::LoadError::Newer)?;
         let (mut state, mut index) = persist::load(store.as_ref())?;
         state.raise(applied.level);
+        state.move_horizon(applied.horizon.lsn);
         index.raise(applied.level);
         published.reset(state.view().clone(), applied.log_name.clone());
         // A node that ended while it installed a snapshot has a part of that snapshot's queue.
@@ -276,6 +277,7 @@ impl StateMachine {
             }
             (self.applied.level, self.applied.level_version) = (to, version);
             self.state.raise(to);
+            self.state.move_horizon(self.applied.horizon.lsn);
             self.index.raise(to);
             tracing::info!(level = to.0, "every storage node knows a later level: it is in force");
         }
@@ -297,6 +299,8 @@ impl StateMachine {
         self.index.manifests.give_up(horizon.lsn, &mut batch.writes);
         if horizon.lsn > self.applied.horizon.lsn {
             self.applied.horizon = horizon;
+            self.state.move_horizon(horizon.lsn);
+            batch.writes.push(persist::losses::clear(horizon.lsn));
         }
         self.retired_segments.give_up(horizon.lsn);
     }
@@ -331,8 +335,11 @@ impl StateMachine {
             let (now, lsn) = (clock::now(), view.lsn);
             let retired = persist::retired(&changes, view);
             self.retired.extend(retired.into_iter().map(|(table, below)| RetiredRows { since: now, lsn, table, below }));
+            if self.applied.level >= Level::EIGHTH {
+                batch.writes.extend(persist::losses::writes((lsn, self.applied.at), &changes, before.as_ref()));
+            }
             if let Some(before) = before {
-                let left = persist::retired_segments(&changes, &before);
+                let left = persist::retired_segments(&changes, &before, &self.index);
                 // Entries of the first level have no time.
                 let at = if self.applied.at == LogTime(0) { LogTime(clock::wall().as_micros() as u64) } else { self.applied.at };
                 if self.applied.level >= Level::FIFTH {
@@ -504,6 +511,7 @@ impl RaftStateMachine<Group> for StateMachine {
         self.applied = applied;
         (self.state, self.index) = persist::load(self.store.as_ref()).map_err(io::Error::other)?;
         self.state.raise(self.applied.level);
+        self.state.move_horizon(self.applied.horizon.lsn);
         self.index.raise(self.applied.level);
         self.queued_bytes = queue::queued_bytes(self.store.as_ref())?;
         let (store, view) = (self.store.clone(), self.state.view().clone());

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use prost::Message;
 use quire_proto::v1;
-use quire_types::{SegmentId, SegmentMeta, TableId};
+use quire_types::{Lsn, SegmentId, SegmentMeta, TableId};
 use tonic::Status;
 
+use crate::archive::past::Past;
 use crate::persist::manifest;
 use crate::replica::Replica;
 
@@ -17,12 +18,18 @@ pub(super) const SEGMENTS_MAX: usize = 65_536;
 const PART_BYTES: usize = 4 << 20;
 
 /// The descriptions, each message made when the one before is on its way.
-pub(super) fn of(
+pub(super) async fn of(
     replica: Arc<Replica>,
+    past: Arc<Past>,
     request: v1::DescribeSegmentsRequest,
 ) -> impl Iterator<Item = Result<v1::DescribeSegmentsReply, Status>> + Send {
     let rows = replica.view().tables.get(&TableId(request.table)).cloned().unwrap_or_default();
-    let known: HashMap<SegmentId, Arc<SegmentMeta>> = rows.segments.iter().map(|segment| (segment.id, segment.clone())).collect();
+    let mut known: HashMap<SegmentId, Arc<SegmentMeta>> = rows.segments.iter().map(|segment| (segment.id, segment.clone())).collect();
+    let is_forgotten =
+        |id: &u64| !known.contains_key(&SegmentId(*id)) && matches!(manifest::find(replica.store.as_ref(), SegmentId(*id)), Ok(None));
+    if request.segments.iter().any(is_forgotten) {
+        known.extend(past.segments(Lsn(request.lsn), TableId(request.table)).await.iter().map(|segment| (segment.id, segment.clone())));
+    }
     let mut wanted = request.segments.into_iter().map(SegmentId);
     let describe = move |segment: SegmentId| match known.get(&segment) {
         Some(segment) => Ok(Some(segment.as_ref().into())),

@@ -18,6 +18,7 @@ pub(crate) mod parts;
 pub(crate) mod raft;
 pub(crate) mod scans;
 pub(crate) mod storage;
+pub(crate) mod tables;
 
 /// Largest message of a client: a commit of up to 48 MiB with the manifest entries of what it loaded, which are 3 KiB for a column of a million rows.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;

@@ -348,7 +348,7 @@ impl v1::storage_server::Storage for StorageService {
         }
         self.catch_up(Lsn(request.lsn)).await?;
         tracing::debug!(rpc = "describe_segments", table = request.table, segments = request.segments.len(), lsn = request.lsn);
-        Ok(Response::new(Box::pin(futures::stream::iter(descriptions::of(self.replica.clone(), request)))))
+        Ok(Response::new(Box::pin(futures::stream::iter(descriptions::of(self.replica.clone(), self.guards.past.clone(), request).await))))
     }
 
     async fn hold_snapshots(&self, request: Request<v1::HoldSnapshotsRequest>) -> Result<Response<v1::HoldSnapshotsReply>, Status> {

@@ -30,6 +30,13 @@ pub(crate) fn encode(
     (term, parts): (Term, usize),
     segment_id: impl FnMut() -> u64,
 ) -> Result<Encoded, SealError> {
+    let (rows, dropped) = live(def, batches, deleted)?;
+    let segments = rewrite::encode(def, rows, (term, parts), segment_id);
+    Ok(Encoded { segments: segments.map_err(|e| SealError::Encode { table: def.id, reason: e.to_string() })?, dropped })
+}
+
+/// The rows of all batches that are not deleted, with the table's present columns and their ids; and the deleted ones.
+pub(crate) fn live(def: &TableDef, batches: &[(DeltaMeta, Bytes)], deleted: &RowSet) -> Result<(RecordBatch, RowSet), SealError> {
     let failed = |reason: String| SealError::Encode { table: def.id, reason };
     let schema = rewrite::with_row_ids(&def.arrow_schema());
     let decoder = RowDecoder::default();
@@ -43,8 +50,7 @@ pub(crate) fn encode(
     }
     drop(decoded);
     let rows = concat_batches(&schema, &rows).map_err(|e| failed(e.to_string()))?;
-    let segments = rewrite::encode(def, rows, (term, parts), segment_id).map_err(|e| failed(e.to_string()))?;
-    Ok(Encoded { segments, dropped })
+    Ok((rows, dropped))
 }
 
 fn decode(decoder: &RowDecoder, def: &TableDef, delta: &DeltaMeta, bytes: &Bytes) -> Result<RecordBatch, SealError> {

@@ -99,7 +99,7 @@ fn what_is_written_of_databases_is_what_is_read_again() {
     let id = DatabaseId(20_200);
     let shop = |settings: &[&str]| {
         let settings = settings.iter().map(|name| (name.to_string(), "on".to_string())).collect();
-        Arc::new(DatabaseDef { id, name: "shop".into(), connection_limit: None, settings })
+        Arc::new(DatabaseDef { id, name: "shop".into(), connection_limit: None, settings, is_template: true, origin: None })
     };
     let database = |was, now| CatalogChange::Database(DatabaseChange { was, now });
     let extension = |was, now| CatalogChange::Extension { database: id, name: "pgcrypto".into(), was, now };

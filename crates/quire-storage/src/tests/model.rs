@@ -286,7 +286,7 @@ impl World {
     }
 
     fn read(&self, view: &View) -> Rows {
-        read(view, &self.objects, &self.deltas)
+        read(view, T, &self.objects, &self.deltas)
     }
 }
 

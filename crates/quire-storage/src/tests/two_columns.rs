@@ -31,8 +31,8 @@ pub(super) fn table() -> TableDef {
 }
 
 /// The rows that a view shows, by their ids.
-pub(super) fn read(view: &View, objects: &HashMap<SegmentId, Bytes>, deltas: &HashMap<RowId, Bytes>) -> Rows {
-    let rows = &view.tables[&T];
+pub(super) fn read(view: &View, table: TableId, objects: &HashMap<SegmentId, Bytes>, deltas: &HashMap<RowId, Bytes>) -> Rows {
+    let rows = &view.tables[&table];
     let mut found = vec![];
     for segment in rows.segments.iter() {
         let footer = Footer::parse(segment).unwrap();

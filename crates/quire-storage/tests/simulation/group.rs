@@ -23,9 +23,11 @@ use super::network::{Name, Network, address};
 /// The group begins with these.
 const FIRST: [Name; 3] = [1, 2, 3];
 /// What no new snapshot names is kept for so long.
-const RETENTION: Duration = Duration::from_secs(30);
+pub(super) const RETENTION: Duration = Duration::from_secs(30);
 /// The group elects a leader, and a node has what it missed, within this.
 const HEALED_WITHIN: Duration = Duration::from_secs(30);
+/// The archive is up to date, and the log says so, within this.
+const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
 /// Bytes of a disk that has room, and of all disks.
 const FREE: u64 = 100 << 30;
@@ -270,6 +272,17 @@ impl Group {
 
     pub(super) fn node(&self, name: Name) -> Inspector<'_> {
         Inspector(&self.running(name).node)
+    }
+
+    /// Waits until the archive has all that the first node has applied.
+    pub(super) async fn archived(&self) {
+        let node = self.node(self.names()[0]);
+        let archived = async {
+            while node.archived() < node.state().view.lsn {
+                clock::sleep(LOOK).await;
+            }
+        };
+        clock::timeout(ARCHIVED_WITHIN, archived).await.expect("the archive stays behind");
     }
 
     /// Waits until all have applied the same, and compares them byte for byte.

@@ -14,7 +14,7 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_objects::Objects;
 use quire_storage::simulation;
-use quire_types::{CatalogChange, Commit, Isolation, KeyAssert, LockName, Lsn, Outcome, RowId, SegmentMeta, TableWrite, TxnId};
+use quire_types::{CatalogChange, Commit, Isolation, KeyAssert, LockName, Lsn, Outcome, RowId, SegmentMeta, TableId, TableWrite, TxnId};
 
 use super::client::Client;
 use crate::two_columns::{self, Rows, T, table};
@@ -237,7 +237,7 @@ impl Transaction {
     }
 }
 
-fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit {
+pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit {
     let writes = vec![TableWrite { table: T, version: 1, ..write }];
     Commit {
         txn_id,
@@ -253,14 +253,14 @@ fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit {
 }
 
 /// The rows that a state machine shows.
-pub(super) async fn read(state: &simulation::State, objects: &Objects) -> Rows {
-    let rows = &state.view.tables[&T];
+pub(super) async fn read(state: &simulation::State, table: TableId, objects: &Objects) -> Rows {
+    let rows = &state.view.tables[&table];
     // First: they may go while the others are read.
-    let deltas = rows.delta.iter().map(|batch| (batch.first, state.delta_rows(T, batch.first).unwrap())).collect();
+    let deltas = rows.delta.iter().map(|batch| (batch.first, state.delta_rows(table, batch.first).unwrap())).collect();
     let mut segments = HashMap::new();
     for segment in rows.segments.iter() {
         let key = SegmentMeta::object_key(segment.table, segment.id, segment.term);
         segments.insert(segment.id, objects.get_range(&key, 0..segment.bytes).await.unwrap());
     }
-    two_columns::read(&state.view, &segments, &deltas)
+    two_columns::read(&state.view, table, &segments, &deltas)
 }

@@ -10,6 +10,7 @@
 
 mod archive_pace;
 mod client;
+mod clones;
 mod cures;
 mod disk;
 mod group;
@@ -40,6 +41,8 @@ const ALWAYS_MAX: Duration = Duration::from_secs(60);
 const SEED_MAX: u64 = 1 << 32;
 /// From this seed on, some clients take locks. The worlds of lower seeds, which find the cured faults, have none.
 const LOCKS_FROM: u64 = 100_000;
+/// From this seed on, every fourth world has tables that are cloned and dropped.
+const CLONES_FROM: u64 = 200_000;
 
 /// What a healthy group needs after the end of its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
@@ -70,7 +73,11 @@ impl Drop for Running {
 
 /// Runs a seed; what happened.
 fn run(seed: u64) -> Vec<String> {
-    run_story(seed, story::tell(None, seed >= LOCKS_FROM))
+    if seed >= CLONES_FROM && seed.is_multiple_of(4) {
+        run_story(seed, clones::tell())
+    } else {
+        run_story(seed, story::tell(None, seed >= LOCKS_FROM))
+    }
 }
 
 fn run_story<T>(seed: u64, story: impl Future<Output = T>) -> T {
@@ -104,6 +111,13 @@ fn seeds_that_found_something_find_nothing() {
 #[test]
 fn lost_locks_lose_no_update() {
     for seed in LOCKS_FROM..LOCKS_FROM + 2 {
+        run(seed);
+    }
+}
+
+#[test]
+fn clones_and_drops_lose_no_object_and_leave_none() {
+    for seed in [CLONES_FROM, CLONES_FROM + 4] {
         run(seed);
     }
 }

@@ -16,7 +16,7 @@ use super::disk::Damage;
 use super::group::Group;
 use super::ledger::{self, History, Ledger};
 use super::network::{Name, Network, address};
-use crate::two_columns::Rows;
+use crate::two_columns::{Rows, T};
 
 /// Bytes a second of the links: 10 Gbit/s, 1 Gbit/s, and a slow one.
 const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
@@ -30,8 +30,7 @@ const FIRST_CLIENT: Name = 100;
 const ADMIN: Name = 99;
 /// Between two things that happen, at most.
 const PAUSE: Duration = Duration::from_secs(3);
-/// The archive is up to date, and the log says so, within this.
-const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
+
 /// A change of the members that was under way ends within this.
 const CHANGED_WITHIN: Duration = Duration::from_secs(60);
 /// When all is well, commits go on while the lead passes from one to another.
@@ -95,13 +94,13 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
     let expected = history.rows(Lsn(u64::MAX));
     let objects = group.bucket.objects();
     for name in group.names() {
-        check(&format!("node {name}"), &expected, &ledger::read(&group.node(name).state(), &objects).await);
+        check(&format!("node {name}"), &expected, &ledger::read(&group.node(name).state(), T, &objects).await);
     }
     restore(&group, ledger.log(), &history).await;
     network.trace()
 }
 
-fn check(who: &str, expected: &Rows, rows: &Rows) {
+pub(super) fn check(who: &str, expected: &Rows, rows: &Rows) {
     let other = expected.iter().zip(rows).find(|(a, b)| a != b);
     assert!(expected == rows, "{who} has {} rows of {}, and first in another way {other:?}", rows.len(), expected.len());
 }
@@ -109,12 +108,7 @@ fn check(who: &str, expected: &Rows, rows: &Rows) {
 /// The object store alone has everything, too, and every earlier point.
 async fn restore(group: &Group, log: String, history: &History) {
     let node = group.node(group.names()[0]);
-    let archived = async {
-        while node.archived() < node.state().view.lsn {
-            clock::sleep(PAUSE).await;
-        }
-    };
-    clock::timeout(ARCHIVED_WITHIN, archived).await.expect("the archive stays behind");
+    group.archived().await;
     let lsn = node.state().view.lsn;
     let oldest = node.horizon().max(Lsn(1));
     let earlier = Lsn(oldest.0 + random::below(lsn.0 - oldest.0 + 1));
@@ -125,13 +119,13 @@ async fn restore(group: &Group, log: String, history: &History) {
         let options = RestoreOptions { object_store: String::new(), data_dir: data_dir.clone(), log, target, old_is_gone: false };
         let restored = simulation::restore(objects.clone(), options).await.unwrap();
         assert!(restored.lsn >= lsn || target == RestoreTarget::Lsn(restored.lsn), "{restored:?}, and {lsn} was in the archive");
-        let rows = ledger::read(&State::open(&data_dir), &objects).await;
+        let rows = ledger::read(&State::open(&data_dir), T, &objects).await;
         check(&format!("what was restored to {}", restored.lsn), &history.rows(restored.lsn), &rows);
     }
 }
 
 /// One thing that happens to the group, on top of what has happened.
-async fn happen(group: &mut Group) {
+pub(super) async fn happen(group: &mut Group) {
     let name = any(&group.names());
     match random::below(104) {
         0..50 if group.runs(name) => {
@@ -241,10 +235,10 @@ async fn pass_the_lead(group: &mut Group, ledger: &Ledger) {
     group.gather().await;
 }
 
-async fn pause(longest: Duration) {
+pub(super) async fn pause(longest: Duration) {
     clock::sleep(Duration::from_micros(random::below(longest.as_micros() as u64))).await;
 }
 
-fn any<T: Copy>(of: &[T]) -> T {
+pub(super) fn any<A: Copy>(of: &[A]) -> A {
     of[random::below(of.len() as u64) as usize]
 }

@@ -64,6 +64,9 @@ impl Clues<'_> {
         if line.iter().all(u8::is_ascii_whitespace) {
             return Some(format!("Line {} is blank: remove it.", self.line));
         }
+        if line.starts_with(b"{\"") && line.ends_with(b"}") && self.line == 1 {
+            return Some("If each line is a JSON object, say (FORMAT json).".into());
+        }
         self.other_separator(line).or_else(|| self.other_columns())
     }
 

@@ -9,6 +9,8 @@ use quire_types::ColumnDef;
 
 use crate::SqlError;
 use crate::dml::copy_format::decode_binary::BinaryDecoder;
+use crate::dml::copy_format::decode_json::JsonDecoder;
+use crate::dml::copy_format::decode_parquet::ParquetDecoder;
 use crate::dml::copy_format::decode_text::TextDecoder;
 use crate::dml::copy_format::options::{CopyError, CopyFormat, CopyOptions};
 use crate::values::{ColumnBuilder, Home, ValueError, with_digits};
@@ -27,6 +29,8 @@ pub(crate) struct CopyDecoder {
 enum Format {
     Text(Box<TextDecoder>),
     Binary(BinaryDecoder),
+    Json(Box<JsonDecoder>),
+    Parquet(Box<ParquetDecoder>),
 }
 
 /// Rows decoded so far, and where the data is.
@@ -35,7 +39,7 @@ pub(super) struct Decoded {
     pub(super) columns: Vec<ColumnDef>,
     /// Where and when its dates and times are.
     pub(super) home: Home<'static>,
-    schema: SchemaRef,
+    pub(super) schema: SchemaRef,
     pub(super) builders: Vec<ColumnBuilder>,
     /// Whole rows in the builders.
     pub(super) count: usize,
@@ -49,6 +53,8 @@ impl CopyDecoder {
         let text = TextDecoder::new(&options, &columns)?;
         let format = match options.format {
             CopyFormat::Binary => Format::Binary(BinaryDecoder::default()),
+            CopyFormat::Json => Format::Json(Box::new(JsonDecoder::new(&options, &columns)?)),
+            CopyFormat::Parquet => Format::Parquet(Box::new(ParquetDecoder::new(&options)?)),
             CopyFormat::Text | CopyFormat::Csv => Format::Text(Box::new(text)),
         };
         let schema = Schema::new(columns.iter().map(|c| c.ty.field(&c.name, true)).collect::<Vec<_>>());
@@ -85,6 +91,8 @@ impl CopyDecoder {
         match &mut self.format {
             Format::Text(decoder) => decoder.push(data, false, &mut self.rows),
             Format::Binary(decoder) => decoder.push(data, &mut self.rows),
+            Format::Json(decoder) => decoder.push(data, false, &mut self.rows),
+            Format::Parquet(decoder) => decoder.push(data).map_err(|error| self.rows.in_file(error)),
         }
     }
 
@@ -93,11 +101,29 @@ impl CopyDecoder {
         match &mut self.format {
             Format::Text(decoder) => decoder.push(&[], true, &mut self.rows),
             Format::Binary(decoder) => decoder.finish(&mut self.rows),
+            Format::Json(decoder) => decoder.push(&[], true, &mut self.rows),
+            Format::Parquet(decoder) => decoder.open(&self.rows.columns).map_err(|error| self.rows.in_file(error)),
         }
+    }
+
+    /// After the end of the data, the next rows of a format that can only be read as a whole.
+    pub(crate) fn next_of_file(&mut self) -> Result<Option<RecordBatch>, CopyError> {
+        if let Format::Parquet(decoder) = &mut self.format { decoder.next(&mut self.rows) } else { Ok(None) }
     }
 }
 
+/// 22P04 for a name in the data that no column has.
+pub(super) fn unknown_column(name: &str) -> ValueError {
+    let mut error = ValueError::new("22P04", format!("the data has a column \"{}\", which COPY does not expect", shorten(name)));
+    error.hint = Some("List the columns to copy after the table's name: COPY then skips the others.".into());
+    error
+}
+
 impl Decoded {
+    pub(super) fn in_file(&self, error: ValueError) -> CopyError {
+        CopyError { error, context: format!("COPY {}", self.table) }
+    }
+
     pub(super) fn at_line(&self, error: ValueError, line: Option<&[u8]>) -> CopyError {
         let shown = line.map(|l| format!(": \"{}\"", shorten(&String::from_utf8_lossy(l)))).unwrap_or_default();
         CopyError { error, context: format!("COPY {}, line {}{shown}", self.table, self.line.max(1)) }

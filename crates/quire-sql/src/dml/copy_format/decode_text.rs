@@ -213,7 +213,7 @@ impl Lines {
 }
 
 /// 22021 for the first bytes that are no UTF-8, with as many as the first of them promises.
-fn invalid_utf8(bytes: &[u8]) -> ValueError {
+pub(super) fn invalid_utf8(bytes: &[u8]) -> ValueError {
     let bad = std::str::from_utf8(bytes).map_or_else(|error| &bytes[error.valid_up_to()..], |_| &[]);
     let promised = match bad.first() {
         Some(0xc0..=0xdf) => 2,

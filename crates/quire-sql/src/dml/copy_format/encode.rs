@@ -1,17 +1,21 @@
 //! Columns to bytes of CopyData.
 
 use arrow::array::{Array, ArrayRef};
-use arrow::datatypes::Schema;
+use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use quire_functions::encodings::Encoding;
+use quire_functions::functions::as_json;
+use quire_types::json::quoted;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
 use crate::SqlError;
+use crate::base::errors::datafusion_error;
 use crate::base::result::CopyPart;
 use crate::dml::copy_format::decode_binary::SIGNATURE;
+use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::UTF8_MARK;
-use crate::values::{Style, write_binary, write_styled};
+use crate::values::{Home, Style, write_binary, write_styled};
 
 /// Encodes batches of one schema.
 pub(crate) struct CopyEncoder {
@@ -21,6 +25,8 @@ pub(crate) struct CopyEncoder {
     names: Vec<String>,
     types: Vec<SqlType>,
     force_quote: Vec<bool>,
+    home: Home<'static>,
+    parquet: Option<Box<ParquetEncoder>>,
     style: Style,
     /// What the client wants, unless it is UTF-8.
     encoding: Option<Encoding>,
@@ -29,11 +35,17 @@ pub(crate) struct CopyEncoder {
 }
 
 impl CopyEncoder {
-    pub(crate) fn new(options: CopyOptions, schema: &Schema, style: Style) -> Result<CopyEncoder, SqlError> {
+    pub(crate) fn new(options: CopyOptions, schema: &Schema, style: Style, home: Home<'static>) -> Result<CopyEncoder, SqlError> {
         let names: Vec<String> = schema.fields().iter().map(|f| f.name().clone()).collect();
         let types: Vec<SqlType> = schema.fields().iter().map(|f| SqlType::of_field(f).unwrap_or(SqlType::Text)).collect();
         let columns: Vec<ColumnDef> = names.iter().zip(&types).map(|(name, ty)| ColumnDef::new(ColumnId(0), name, *ty)).collect();
+        let has_names = matches!(options.format, CopyFormat::Json | CopyFormat::Parquet);
+        if let Some(at) = (0..names.len()).find(|at| has_names && names[..*at].contains(&names[*at])) {
+            return Err(SqlError::new("42701", format!("column \"{}\" specified more than once", names[at])));
+        }
         Ok(CopyEncoder {
+            home,
+            parquet: (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?,
             format: options.format,
             dialect: Dialect::new(&options)?,
             header: options.header != Header::Absent,
@@ -63,6 +75,12 @@ impl CopyEncoder {
 
     /// A batch's rows.
     pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
+        if let Some(parquet) = &mut self.parquet {
+            return parquet.encode(batch).map(pieces);
+        }
+        if self.format == CopyFormat::Json {
+            return self.objects(batch);
+        }
         let mut part = Messages::default();
         part.bytes.reserve(batch.num_rows() * batch.num_columns() * 10);
         part.ends.reserve(batch.num_rows());
@@ -94,15 +112,38 @@ impl CopyEncoder {
         Ok(part.into())
     }
 
+    /// Each row on a line, as `row_to_json` writes it.
+    fn objects(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
+        let column = |(values, ty): (&ArrayRef, &SqlType)| {
+            // Rows come as their parts, and objects as their names.
+            let is_converted = matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_) | SqlType::Reg(_));
+            let field = if is_converted { Field::new("", DataType::Null, true) } else { ty.field("", true) };
+            as_json(values, &field.with_data_type(values.data_type().clone()), &self.home).map_err(datafusion_error)
+        };
+        let columns = batch.columns().iter().zip(&self.types).map(column).collect::<Result<Vec<_>, _>>()?;
+        let (keys, mut part) = (self.names.iter().map(|name| quoted(name)).collect::<Vec<_>>(), Messages::default());
+        for row in 0..batch.num_rows() {
+            let members: Vec<String> =
+                keys.iter().zip(&columns).map(|(key, values)| format!("{key}:{}", values[row].as_deref().unwrap_or("null"))).collect();
+            // A value of `json` keeps the line ends between its parts.
+            part.bytes.extend(format!("{{{}}}", members.join(",")).replace(['\n', '\r'], " ").as_bytes());
+            self.end_line(&mut part)?;
+        }
+        Ok(part.into())
+    }
+
     /// What comes last.
-    pub(crate) fn finish(&mut self) -> CopyPart {
+    pub(crate) fn finish(&mut self) -> Result<CopyPart, SqlError> {
+        if let Some(parquet) = self.parquet.take() {
+            return parquet.finish().map(pieces);
+        }
         let mut part = Messages::default();
         if self.format == CopyFormat::Binary {
             self.begin_binary(&mut part.bytes);
             part.bytes.extend_from_slice(&[0xff, 0xff]);
             part.end();
         }
-        part.into()
+        Ok(part.into())
     }
 
     /// The signature goes with the first row, or with the end when there is none, as PostgreSQL sends it: clients rely on a row a message.
@@ -163,6 +204,15 @@ impl CopyEncoder {
                 byte => out.push(*byte),
             }
         }
+    }
+}
+
+/// Bytes of a file as messages that are small enough for any client.
+fn pieces(bytes: Vec<u8>) -> CopyPart {
+    const PIECE_BYTES: usize = 256 << 10;
+    CopyPart {
+        ends: (0..bytes.len()).step_by(PIECE_BYTES).map(|start| bytes.len().min(start + PIECE_BYTES)).collect(),
+        bytes: bytes.into(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! COPY's three formats: text, CSV and binary, decoded to columns and encoded from them.
+//! COPY's formats: text, CSV, binary, JSON Lines and Parquet, decoded to columns and encoded from them.
 
 mod options;
 pub(crate) use crate::dml::copy_format::options::{CopyError, CopyFormat, CopyOptions, Header};
@@ -8,7 +8,12 @@ pub(crate) use crate::dml::copy_format::decode::CopyDecoder;
 
 mod decode_binary;
 
+mod decode_json;
+mod decode_parquet;
 mod decode_text;
+pub(crate) mod parquet_process;
+pub(crate) mod parquet_reader;
+mod parquet_values;
 
 mod source;
 
@@ -20,6 +25,8 @@ mod causes;
 
 mod encode;
 pub(crate) use crate::dml::copy_format::encode::CopyEncoder;
+
+mod encode_parquet;
 
 #[cfg(test)]
 mod tests;

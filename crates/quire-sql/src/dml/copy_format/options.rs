@@ -15,6 +15,17 @@ pub(crate) enum CopyFormat {
     Csv,
     /// Postgres' own.
     Binary,
+    /// One JSON object on each line.
+    Json,
+    /// One Parquet file.
+    Parquet,
+}
+
+impl CopyFormat {
+    /// Whether clients must leave the data's bytes alone.
+    pub(crate) fn is_binary(self) -> bool {
+        matches!(self, CopyFormat::Binary | CopyFormat::Parquet)
+    }
 }
 
 /// What becomes of a first line with names.
@@ -41,6 +52,8 @@ pub(crate) struct CopyOptions {
     pub(crate) force_not_null: Vec<String>,
     pub(crate) force_null: Vec<String>,
     pub(crate) encoding: Option<String>,
+    /// The statement lists columns, so a format with names may have others.
+    pub(crate) skips_other_columns: bool,
 }
 
 impl CopyOptions {
@@ -56,6 +69,7 @@ impl CopyOptions {
             force_not_null: vec![],
             force_null: vec![],
             encoding: None,
+            skips_other_columns: false,
         }
     }
 
@@ -87,10 +101,12 @@ impl Dialect {
         let only_csv = |given: bool, what: &str| {
             if given && !csv { Err(SqlError::new("0A000", format!("COPY {what} available only in CSV mode"))) } else { Ok(()) }
         };
-        if options.format == CopyFormat::Binary
+        if !csv
+            && options.format != CopyFormat::Text
             && (options.delimiter.is_some() || options.null.is_some() || options.header != Header::Absent)
         {
-            return Err(SqlError::syntax("cannot specify DELIMITER, NULL or HEADER in BINARY mode"));
+            let mode = format!("{:?}", options.format).to_uppercase();
+            return Err(SqlError::syntax(format!("cannot specify DELIMITER, NULL or HEADER in {mode} mode")));
         }
         only_csv(options.quote.is_some(), "quote")?;
         only_csv(options.escape.is_some(), "escape")?;

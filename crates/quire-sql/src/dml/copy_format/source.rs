@@ -4,8 +4,8 @@ use quire_functions::encodings::{Decoder, Encoding};
 
 use crate::values::ValueError;
 
-/// Bytes of the longest mark.
-const MARK_BYTES_MAX: usize = 4;
+/// Bytes of the longest mark, which is that of Parquet.
+const MARK_BYTES_MAX: usize = 5;
 pub(super) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(super) const UNMARKED_UTF16: &str = "The data seems to be UTF-16 without a byte order mark: save it as UTF-8.";
 
@@ -90,6 +90,12 @@ impl Source {
             [0, 1..=255, 0, 1..=255, ..] | [1..=255, 0, 1..=255, 0, ..] => {
                 let mut error = ValueError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00");
                 error.hint = Some(UNMARKED_UTF16.into());
+                Err(error)
+            }
+            // The magic number, and the beginning of a page's header.
+            [b'P', b'A', b'R', b'1', 0x15, ..] => {
+                let mut error = ValueError::new("22P04", "the data is a Parquet file");
+                error.hint = Some("Say (FORMAT parquet).".into());
                 Err(error)
             }
             _ if beginning.starts_with(UTF8_MARK) => Ok(UTF8_MARK.len()),

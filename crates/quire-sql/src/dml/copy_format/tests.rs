@@ -31,6 +31,7 @@ fn show(result: Result<RecordBatch, SqlError>) -> String {
                 CopyOptions { null: Some("∅".into()), ..CopyOptions::new(CopyFormat::Text) },
                 &batch.schema(),
                 Style::default(),
+                Home::unknown(),
             )
             .unwrap();
             String::from_utf8(encoder.encode(&batch).unwrap().bytes.to_vec()).unwrap().replace('\t', ",").trim_end().replace('\n', ";")
@@ -158,10 +159,10 @@ proptest! {
         let fields: Vec<_> = columns(&types).iter().map(|c| c.ty.field(&c.name, true)).collect();
         let batch = RecordBatch::try_new(std::sync::Arc::new(arrow::datatypes::Schema::new(fields)), arrays).unwrap();
         let options = CopyOptions::new([CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary][format]);
-        let mut encoder = CopyEncoder::new(options.clone(), &batch.schema(), Style::default()).unwrap();
+        let mut encoder = CopyEncoder::new(options.clone(), &batch.schema(), Style::default(), Home::unknown()).unwrap();
         let mut data = encoder.header().unwrap().bytes.to_vec();
         data.extend_from_slice(&encoder.encode(&batch).unwrap().bytes);
-        data.extend_from_slice(&encoder.finish().bytes);
+        data.extend_from_slice(&encoder.finish().unwrap().bytes);
         let back = decode(&options, &types, &data, cut).unwrap();
         prop_assert_eq!(back.num_rows(), rows.len());
         for i in 0..3 {

@@ -1,0 +1,57 @@
+//! Which tables and columns are published, and with which of Iceberg's types.
+
+use quire_segment::field_ids;
+use quire_types::{Catalog, ColumnDef, SqlType, TableDef};
+use serde_json::{Value, json};
+
+/// Why a table is left out as a whole.
+pub fn table_omission(table: &TableDef, catalog: &Catalog) -> Option<&'static str> {
+    let is_unpopulated = || catalog.views.values_of(table.schema).any(|view| view.options.unpopulated && view.rows_in() == Some(table.id));
+    if table.row_security.enabled || catalog.ancestors(table).iter().any(|above| above.row_security.enabled) {
+        Some("the table, because it or its parent has row-level security")
+    } else if !table.stands_alone() {
+        Some("the table, because it has partitions or children, which are published by themselves")
+    } else if is_unpopulated() {
+        Some("the materialized view, because it is not populated")
+    } else {
+        None
+    }
+}
+
+/// A column's type in Iceberg's JSON; `None` if only Quire can read the stored values.
+pub fn iceberg_type(column: &ColumnDef) -> Option<Value> {
+    let Some(element) = column.ty.element() else { return primitive(column.ty) };
+    Some(
+        json!({ "type": "list", "element-id": field_ids::of_element(column.id), "element": primitive(element)?, "element-required": false }),
+    )
+}
+
+/// Whether readers get other bytes than a segment has: a numeric of any length is published as its text.
+pub fn is_converted(ty: SqlType) -> bool {
+    matches!(ty.element().unwrap_or(ty), SqlType::Exact(_))
+}
+
+fn primitive(ty: SqlType) -> Option<Value> {
+    Some(json!(match ty {
+        SqlType::Bool => "boolean",
+        SqlType::Int2 | SqlType::Int4 => "int",
+        SqlType::Int8 | SqlType::Oid => "long",
+        SqlType::Float4 => "float",
+        SqlType::Float8 => "double",
+        SqlType::Numeric { precision, scale } =>
+            return (0..=precision as i8).contains(&scale).then(|| json!(format!("decimal({precision}, {scale})"))),
+        SqlType::Bytea => "binary",
+        SqlType::Date => "date",
+        SqlType::Time => "time",
+        SqlType::Timestamp => "timestamp",
+        SqlType::Timestamptz => "timestamptz",
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::QuotedChar | SqlType::Citext => "string",
+        SqlType::Uuid | SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Hstore | SqlType::Enum(_) => "string",
+        SqlType::Tsvector | SqlType::Tsquery | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Figure(_) | SqlType::Exact(_) => "string",
+        SqlType::Interval | SqlType::Timetz | SqlType::Money | SqlType::Range(_) | SqlType::Multirange(_) => return None,
+        SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Tid | SqlType::Reg(_) | SqlType::Void =>
+            return None,
+        // The stored text of a composite value keeps dropped attributes and lacks added ones.
+        SqlType::Composite(_) | SqlType::Array(_) => return None,
+    }))
+}

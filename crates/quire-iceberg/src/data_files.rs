@@ -1,0 +1,143 @@
+//! Parquet files as manifests describe them, and the writers of those that are no segments.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Int64Array, ListArray, RecordBatch, StringViewArray};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use bytes::Bytes;
+use parquet::arrow::arrow_writer::{ArrowWriter, ArrowWriterOptions};
+use parquet::basic::Compression;
+use parquet::file::properties::WriterProperties;
+use quire_segment::field_ids::{self, with_field_id};
+use quire_types::{ColumnDef, Datum, PageMeta, SegmentMeta, SqlType};
+
+use crate::values::numeric_text;
+use crate::{IcebergError, is_converted};
+
+/// The field ids that Iceberg reserves for position deletes.
+const FILE_PATH: u32 = 2_147_483_546;
+const POSITION: u32 = 2_147_483_545;
+
+/// A file of rows or of deleted positions.
+#[derive(Debug, Default)]
+pub struct DataFile {
+    /// Its URL.
+    pub path: String,
+    /// Its rows.
+    pub rows: u64,
+    /// Its length.
+    pub bytes: u64,
+    /// By field id.
+    pub(crate) nulls: Vec<(u32, u64)>,
+    /// By field id, the lower and the upper bound in Iceberg's binary form.
+    pub(crate) bounds: Vec<(u32, [Vec<u8>; 2])>,
+}
+
+impl DataFile {
+    /// A file without statistics.
+    pub fn new(path: String, rows: u64, bytes: u64) -> DataFile {
+        DataFile { path, rows, bytes, ..DataFile::default() }
+    }
+
+    /// With the statistics of the segment whose rows the file has, by which readers skip it.
+    pub fn with_statistics(mut self, segment: &SegmentMeta, columns: &[ColumnDef]) -> DataFile {
+        for column in columns.iter().filter(|column| column.ty.element().is_none()) {
+            let Some(ordinal) = segment.column_ordinal(column.id) else { continue };
+            let pages = || segment.row_groups.iter().filter_map(|group| Some((group.rows, group.pages.get(ordinal)?)));
+            self.nulls.push((column.id.0, pages().map(|(_, page)| u64::from(page.nulls)).sum()));
+            self.bounds.extend(
+                bounds(column.ty, pages().filter(|(rows, page)| page.nulls < *rows).map(|(_, page)| page))
+                    .map(|bounds| (column.id.0, bounds)),
+            );
+        }
+        self
+    }
+}
+
+/// The bounds of pages that have values, for the types that Quire and Iceberg order alike.
+fn bounds<'a>(ty: SqlType, pages: impl Iterator<Item = &'a PageMeta>) -> Option<[Vec<u8>; 2]> {
+    let ordered = |bound: &Option<Datum>| {
+        Some(match (ty, bound.as_ref()?) {
+            (SqlType::Int2 | SqlType::Int4 | SqlType::Date, Datum::Int(value)) => {
+                (i128::from(*value), (*value as i32).to_le_bytes().to_vec())
+            }
+            (SqlType::Int8 | SqlType::Timestamp | SqlType::Timestamptz, Datum::Int(value)) => {
+                (i128::from(*value), value.to_le_bytes().to_vec())
+            }
+            (SqlType::Numeric { .. }, Datum::Decimal(value)) => {
+                let needless_bytes = (value.leading_zeros().max(value.leading_ones()) - 1) / 8;
+                (*value, value.to_be_bytes()[needless_bytes as usize..].to_vec())
+            }
+            (SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_), Datum::Text(text)) => (0, text.as_bytes().to_vec()),
+            _ => return None,
+        })
+    };
+    let all: Vec<_> = pages.flat_map(|page| [&page.min, &page.max]).map(ordered).collect::<Option<_>>()?;
+    Some([all.iter().min()?.1.clone(), all.iter().max()?.1.clone()])
+}
+
+/// Writes rows of a table as readers must find them.
+pub struct DataWriter {
+    schema: SchemaRef,
+    writer: ArrowWriter<Vec<u8>>,
+}
+
+impl DataWriter {
+    /// A writer of these columns, each of which has an Iceberg type.
+    pub fn new(columns: &[ColumnDef]) -> Result<DataWriter, IcebergError> {
+        let field = |column: &ColumnDef| {
+            let scalar = if is_converted(column.ty) { DataType::Utf8View } else { column.ty.element().unwrap_or(column.ty).arrow() };
+            let data_type = match column.ty.element() {
+                Some(_) => DataType::List(Arc::new(with_field_id(Field::new("element", scalar, true), field_ids::of_element(column.id)))),
+                None => scalar,
+            };
+            with_field_id(Field::new(&column.name, data_type, true), column.id.0)
+        };
+        DataWriter::of(columns.iter().map(field).collect())
+    }
+
+    fn of(fields: Vec<Field>) -> Result<DataWriter, IcebergError> {
+        let schema = Arc::new(Schema::new(fields));
+        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+        let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
+        Ok(DataWriter { writer: ArrowWriter::try_new_with_options(vec![], schema.clone(), options)?, schema })
+    }
+
+    /// Writes one row group of stored values.
+    pub fn write(&mut self, columns: &[ArrayRef]) -> Result<(), IcebergError> {
+        let columns = columns.iter().zip(self.schema.fields()).map(|(values, field)| published(values, field)).collect::<Result<_, _>>()?;
+        self.writer.write(&RecordBatch::try_new(self.schema.clone(), columns)?)?;
+        Ok(self.writer.flush()?)
+    }
+
+    /// The file.
+    pub fn finish(self) -> Result<Bytes, IcebergError> {
+        Ok(self.writer.into_inner()?.into())
+    }
+}
+
+fn published(values: &ArrayRef, field: &Field) -> Result<ArrayRef, IcebergError> {
+    Ok(match (values.as_list_opt::<i32>(), field.data_type(), values.as_binary_opt::<i64>()) {
+        (Some(lists), DataType::List(element), _) => Arc::new(ListArray::try_new(
+            element.clone(),
+            lists.offsets().clone(),
+            published(lists.values(), element)?,
+            lists.nulls().cloned(),
+        )?),
+        (.., Some(numerics)) => Arc::new(numerics.iter().map(|bytes| bytes.map(numeric_text)).collect::<StringViewArray>()),
+        _ => values.clone(),
+    })
+}
+
+/// The file at `path` that deletes ascending positions of a data file.
+pub fn position_deletes(path: String, of: &DataFile, positions: &[i64]) -> Result<(DataFile, Bytes), IcebergError> {
+    let field = |name, data_type, id| with_field_id(Field::new(name, data_type, false), id);
+    let mut writer = DataWriter::of(vec![field("file_path", DataType::Utf8View, FILE_PATH), field("pos", DataType::Int64, POSITION)])?;
+    let one = StringViewArray::from(vec![of.path.as_str()]);
+    let paths = arrow::compute::take(&one, &Int64Array::from(vec![0; positions.len()]), None)?;
+    writer.write(&[paths, Arc::new(Int64Array::from(positions.to_vec()))])?;
+    let bytes = writer.finish()?;
+    // By equal bounds a reader knows to which file the deletes apply.
+    let bounds = vec![(FILE_PATH, [of.path.as_bytes().to_vec(), of.path.as_bytes().to_vec()])];
+    Ok((DataFile { bounds, ..DataFile::new(path, positions.len() as u64, bytes.len() as u64) }, bytes))
+}

@@ -1,0 +1,84 @@
+//! A table's metadata file: its schema and its snapshots.
+
+use quire_segment::field_ids;
+use quire_types::{ColumnDef, LogTime, Lsn, page_checksum};
+use serde_json::{Value, json};
+
+use crate::iceberg_type;
+use crate::manifests::{Content, Manifest};
+
+/// A table at one LSN, which is the snapshot's id and its sequence number.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    /// The last commit that it has.
+    pub lsn: Lsn,
+    /// When it was taken.
+    pub at: LogTime,
+    /// The URL of its manifest list.
+    pub list: String,
+    summary: Value,
+}
+
+impl Snapshot {
+    /// The snapshot whose list has these manifests.
+    pub fn new(lsn: Lsn, at: LogTime, list: String, manifests: &[Manifest]) -> Snapshot {
+        let files = |content| manifests.iter().filter(move |manifest| manifest.content == content).flat_map(|manifest| &manifest.files);
+        let rows = |content| files(content).map(|file| file.rows).sum::<u64>().to_string();
+        let summary = json!({
+            "operation": "overwrite",
+            "total-records": rows(Content::Data),
+            "total-data-files": files(Content::Data).count().to_string(),
+            "total-position-deletes": rows(Content::Deletes),
+            "total-delete-files": files(Content::Deletes).count().to_string(),
+            "total-equality-deletes": "0",
+        });
+        Snapshot { lsn, at, list, summary }
+    }
+}
+
+/// The schema of these columns. All are optional, as they are in segments. Its id comes from its fields, since readers cache schemas by id.
+pub fn schema<'a>(columns: impl Iterator<Item = &'a ColumnDef>) -> Value {
+    let fields: Value =
+        columns.map(|column| json!({ "id": column.id.0, "name": column.name, "required": false, "type": iceberg_type(column) })).collect();
+    json!({ "type": "struct", "schema-id": page_checksum(fields.to_string().as_bytes()) >> 33, "fields": fields })
+}
+
+/// The metadata of the table whose files are below `location`.
+pub fn table_metadata(location: &str, schema: &Value, earlier: &[Snapshot], current: &Snapshot) -> String {
+    let (snapshots, schema_id) = (|| earlier.iter().chain([current]), &schema["schema-id"]);
+    let snapshot = |Snapshot { lsn, at, list, summary }: &Snapshot| {
+        json!({
+            "snapshot-id": lsn.0,
+            "sequence-number": lsn.0,
+            "timestamp-ms": at.0 / 1000,
+            "manifest-list": list,
+            "summary": summary,
+            "schema-id": schema_id,
+        })
+    };
+    let logged = |snapshot: &Snapshot| json!({ "snapshot-id": snapshot.lsn.0, "timestamp-ms": snapshot.at.0 / 1000 });
+    let hash = page_checksum(location.as_bytes());
+    let metadata = json!({
+        "format-version": 2,
+        "table-uuid": format!("{:08x}-0000-8000-8000-{:012x}", hash >> 32, hash as u32),
+        "location": location,
+        "last-sequence-number": current.lsn.0,
+        "last-updated-ms": current.at.0 / 1000,
+        "last-column-id": field_ids::LAST,
+        "current-schema-id": schema_id,
+        "schemas": [schema],
+        "default-spec-id": 0,
+        "partition-specs": [{ "spec-id": 0, "fields": [] }],
+        "last-partition-id": 999,
+        "default-sort-order-id": 0,
+        "sort-orders": [{ "order-id": 0, "fields": [] }],
+        // Another engine's clean-up would remove Quire's segments.
+        "properties": { "gc.enabled": "false" },
+        "current-snapshot-id": current.lsn.0,
+        "refs": { "main": { "snapshot-id": current.lsn.0, "type": "branch" } },
+        "snapshots": snapshots().map(snapshot).collect::<Value>(),
+        "snapshot-log": snapshots().map(logged).collect::<Value>(),
+        "metadata-log": [],
+    });
+    metadata.to_string()
+}

@@ -1,0 +1,78 @@
+//! Tokens of the Iceberg catalog. Every node can check one, because it is signed with the key of the role's password.
+
+use std::time::Duration;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quire_kit::clock;
+use quire_sql::SqlError;
+use ring::hmac;
+
+use crate::hba::Caller;
+use crate::{Browser, Failure, Server, Visitor};
+
+/// A token ends after so long, or with a change of the password.
+pub const TOKEN_LIFETIME: Duration = Duration::from_secs(8 * 3600);
+
+impl Visitor {
+    /// A token for this role and database.
+    pub fn token(&self) -> String {
+        let expires = (clock::wall() + TOKEN_LIFETIME).as_secs();
+        let (key, claim) = self.claim(expires);
+        format!("{}.{expires}.{}", BASE64.encode(&self.user), BASE64.encode(hmac::sign(&key, claim.as_bytes())))
+    }
+
+    fn claim(&self, expires: u64) -> (hmac::Key, String) {
+        let (role, key) = &self.credentials;
+        (
+            hmac::Key::new(hmac::HMAC_SHA256, key.as_deref().unwrap_or_default()),
+            format!("iceberg catalog {role:?} {expires} {}", self.database),
+        )
+    }
+}
+
+/// The role, the end of the token's life, and the signature.
+fn parts(token: &str) -> Option<(String, u64, Vec<u8>)> {
+    let (user, rest) = token.split_once('.')?;
+    let (expires, signature) = rest.split_once('.')?;
+    Some((String::from_utf8(BASE64.decode(user).ok()?).ok()?, expires.parse().ok()?, BASE64.decode(signature).ok()?))
+}
+
+impl Server {
+    /// Like [`Server::log_in`], with a token in the place of a role and its password.
+    pub fn log_in_again<'a>(
+        &'a self,
+        browser: Browser,
+        token: &'a str,
+        database: String,
+        may_trust: bool,
+    ) -> BoxFuture<'a, Result<Visitor, Failure>> {
+        async move {
+            let invalid = || SqlError::new("28000", "the token is invalid or has expired");
+            // Twice the lifetime allows for another node's clock.
+            let valid = clock::wall().as_secs()..(clock::wall() + 2 * TOKEN_LIFETIME).as_secs();
+            let (user, expires, signature) = parts(token).filter(|(_, expires, _)| valid.contains(expires)).ok_or_else(invalid)?;
+            let login = self.0.engine.login(&user).await?;
+            let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
+            let (key, claim) = visitor.claim(expires);
+            let is_signed = hmac::verify(&key, claim.as_bytes(), &signature).is_ok();
+            // Without a password anybody can sign.
+            if visitor.credentials.1.is_none() && may_trust {
+                return self.log_in(browser, [visitor.user, String::new(), visitor.database], true).await;
+            }
+            let (from, to) = (browser.from.ip().to_canonical(), browser.to.ip().to_canonical());
+            let caller = Caller {
+                role: &visitor.user,
+                groups: login.groups(),
+                database: &visitor.database,
+                from,
+                to,
+                is_encrypted: browser.is_encrypted,
+            };
+            self.0.access.admit_again(&caller, &login, is_signed).await?;
+            Ok(visitor)
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,97 @@
+//! JSON Lines to columns. An object becomes a row as in `json_populate_record`: a column without a key is NULL.
+
+use std::collections::HashMap;
+
+use quire_functions::functions::input_text;
+use quire_types::json::{Kind, kind, members, plain};
+use quire_types::{ColumnDef, SqlType};
+
+use crate::SqlError;
+use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX, unknown_column};
+use crate::dml::copy_format::decode_text::invalid_utf8;
+use crate::dml::copy_format::options::{CopyError, CopyOptions};
+use crate::dml::copy_format::source::Source;
+use crate::values::{ValueError, normalize_text};
+
+pub(super) struct JsonDecoder {
+    source: Source,
+    /// The beginning of a line whose end has not come.
+    line: Vec<u8>,
+    keys: Keys,
+}
+
+struct Keys {
+    positions: HashMap<String, usize>,
+    skips_others: bool,
+}
+
+impl JsonDecoder {
+    pub(super) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<JsonDecoder, SqlError> {
+        let positions = columns.iter().map(|column| column.name.clone()).zip(0..).collect();
+        Ok(JsonDecoder {
+            source: Source::new(options.encoding()?),
+            line: vec![],
+            keys: Keys { positions, skips_others: options.skips_other_columns },
+        })
+    }
+
+    /// Takes a piece of the data. Nothing follows what is complete.
+    pub(super) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
+        let text = self.source.read(data, is_complete).map_err(|error| rows.in_file(error))?;
+        for piece in text.split_inclusive(|byte| *byte == b'\n').chain(is_complete.then_some(&b"\n"[..])) {
+            self.line.extend_from_slice(piece);
+            if self.line.len() > LINE_BYTES_MAX {
+                return Err(rows.in_file(ValueError::new("54000", format!("a line is longer than {LINE_BYTES_MAX} bytes"))));
+            }
+            if piece.ends_with(b"\n") {
+                rows.line += 1;
+                self.keys.row(self.line.trim_ascii(), rows)?;
+                self.line.clear();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Keys {
+    fn row(&self, line: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
+        // psql passes on the line that ends the data of a script.
+        if matches!(line, b"" | b"\\.") {
+            return Ok(());
+        }
+        let text = std::str::from_utf8(line).map_err(|_| rows.at_line(invalid_utf8(line), None))?;
+        let values = self.values(text).map_err(|error| rows.at_line(error, Some(line)))?;
+        for (at, value) in values.into_iter().enumerate() {
+            let appended = input_text(value, rows.columns[at].ty, &rows.home).and_then(|text| match text {
+                Some(text) => rows.builders[at].append_text(&text, &rows.home),
+                None => {
+                    rows.builders[at].append_null();
+                    Ok(())
+                }
+            });
+            appended.map_err(|error| rows.at_column(error, at, Some(value)))?;
+        }
+        rows.count += 1;
+        Ok(())
+    }
+
+    /// The JSON text of each column's value.
+    fn values<'a>(&self, line: &'a str) -> Result<Vec<&'a str>, ValueError> {
+        if kind(line) != Kind::Object || !line.ends_with('}') {
+            return Err(ValueError::new("22P04", "each line must be one whole JSON object"));
+        }
+        normalize_text(SqlType::Json, line)?;
+        let mut values = vec![None; self.positions.len()];
+        for (key, value) in members(line) {
+            let key = plain(key);
+            match self.positions.get(key.as_ref()).or_else(|| self.positions.get(&key.to_lowercase())) {
+                Some(at) if values[*at].replace(value).is_some() => {
+                    return Err(ValueError::new("22P04", format!("the object has two values for \"{key}\"")));
+                }
+                None if !self.skips_others => return Err(unknown_column(&key)),
+                _ => {}
+            }
+        }
+        Ok(values.into_iter().map(|value| value.unwrap_or("null")).collect())
+    }
+}

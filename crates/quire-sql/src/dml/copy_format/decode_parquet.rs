@@ -1,0 +1,107 @@
+//! A Parquet file to columns, by name. Its footer comes last, so the file waits in a temporary file until the data has ended.
+
+use std::fs::File;
+use std::io::Write;
+
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow::compute::take;
+use quire_types::ColumnDef;
+
+use crate::SqlError;
+use crate::dml::copy_format::decode::{Decoded, unknown_column};
+use crate::dml::copy_format::options::{CopyError, CopyOptions};
+use crate::dml::copy_format::parquet_process::{ParquetProcess, invalid};
+use crate::dml::copy_format::parquet_values::assigned;
+use crate::values::ValueError;
+
+/// What one COPY may take of the node's temporary directory.
+const FILE_BYTES_MAX: u64 = 32 << 30;
+
+pub(super) struct ParquetDecoder {
+    file: File,
+    bytes: u64,
+    skips_others: bool,
+    /// Once the data has ended: the file's rows, and the place of each copied column among those that are read.
+    reader: Option<(Box<ParquetProcess>, Vec<usize>)>,
+}
+
+fn spool_error(error: std::io::Error) -> ValueError {
+    let code = if error.kind() == std::io::ErrorKind::StorageFull { "53100" } else { "58030" };
+    ValueError::new(code, format!("could not write the Parquet data to a temporary file: {error}"))
+}
+
+impl ParquetDecoder {
+    pub(super) fn new(options: &CopyOptions) -> Result<ParquetDecoder, SqlError> {
+        Ok(ParquetDecoder {
+            file: tempfile::tempfile().map_err(spool_error)?,
+            bytes: 0,
+            skips_others: options.skips_other_columns,
+            reader: None,
+        })
+    }
+
+    pub(super) fn push(&mut self, data: &[u8]) -> Result<(), ValueError> {
+        if b"PAR1".iter().skip(self.bytes as usize).zip(data).any(|(wanted, given)| wanted != given) {
+            return Err(invalid("it does not begin with PAR1, so it is of another format, compressed as a whole, or encrypted"));
+        }
+        self.bytes += data.len() as u64;
+        if self.bytes > FILE_BYTES_MAX {
+            return Err(ValueError::new("54000", format!("a Parquet file has at most {} GiB", FILE_BYTES_MAX >> 30)));
+        }
+        self.file.write_all(data).map_err(spool_error)
+    }
+
+    /// Reads the footer, and finds the columns.
+    pub(super) fn open(&mut self, columns: &[ColumnDef]) -> Result<(), ValueError> {
+        let process = ParquetProcess::start(&self.file, if self.skips_others { columns } else { &[] })?;
+        let schema = process.schema();
+        let names: Vec<&String> = schema.fields().iter().map(|field| field.name()).collect();
+        let places = columns.iter().map(|column| position(&names, &column.name)).collect::<Result<Vec<usize>, _>>()?;
+        if let Some(other) = (0..names.len()).find(|at| !self.skips_others && !places.contains(at)) {
+            return Err(unknown_column(names[other]));
+        }
+        self.reader = Some((Box::new(process), places));
+        Ok(())
+    }
+
+    pub(super) fn next(&mut self, rows: &mut Decoded) -> Result<Option<RecordBatch>, CopyError> {
+        let Some((reader, places)) = &mut self.reader else { return Ok(None) };
+        let Some(batch) = reader.next().map_err(|error| rows.in_file(error))? else { return Ok(None) };
+        let columns = places.iter().enumerate().map(|(at, place)| column(batch.column(*place), at, rows)).collect::<Result<_, _>>()?;
+        rows.line += batch.num_rows() as u64;
+        let batch = RecordBatch::try_new_with_options(
+            rows.schema.clone(),
+            columns,
+            &RecordBatchOptions::new().with_row_count(Some(batch.num_rows())),
+        );
+        batch.map(Some).map_err(|error| rows.in_file(invalid(error)))
+    }
+}
+
+/// The file's one column of this name, or else of this name in another case.
+fn position(names: &[&String], wanted: &str) -> Result<usize, ValueError> {
+    let (is_exact, lower) = (names.iter().any(|name| *name == wanted), wanted.to_lowercase());
+    let mut found = (0..names.len()).filter(|at| if is_exact { names[*at] == wanted } else { names[*at].to_lowercase() == lower });
+    match (found.next(), found.next()) {
+        (Some(at), None) => Ok(at),
+        (Some(_), Some(_)) => Err(ValueError::new("42702", format!("the Parquet file has several columns \"{wanted}\""))),
+        (None, _) => {
+            let mut error = ValueError::new("22P04", format!("the Parquet file has no column \"{wanted}\""));
+            error.hint = Some("List the columns to copy after the table's name: the others get their defaults.".into());
+            Err(error)
+        }
+    }
+}
+
+/// Values in their column's type. An error names the first row that has none of that type.
+fn column(values: &ArrayRef, at: usize, rows: &mut Decoded) -> Result<ArrayRef, CopyError> {
+    assigned(values, &rows.columns[at], &rows.home).map_err(|error| {
+        // A slice of a list would bring the items of all rows.
+        let failure = |row: usize| {
+            Some((row, assigned(&take(values, &UInt32Array::from(vec![row as u32]), None).ok()?, &rows.columns[at], &rows.home).err()?))
+        };
+        let (row, error) = (0..values.len()).find_map(failure).unwrap_or((0, error));
+        rows.line += row as u64 + 1;
+        rows.at_column(error, at, None)
+    })
+}

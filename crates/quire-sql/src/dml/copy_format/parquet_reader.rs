@@ -1,0 +1,111 @@
+//! What the child of `parquet_process` does: a Parquet file on standard input becomes Arrow batches on standard output.
+
+use std::fs::File;
+use std::io::{stdin, stdout};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+
+use arrow::array::RecordBatchReader;
+use arrow::datatypes::{DataType, FieldRef, Schema, TimeUnit};
+use arrow::ipc::writer::StreamWriter;
+use bytes::{Buf, Bytes};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::basic::{ConvertedType, Type as Physical};
+use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaDataReader;
+use parquet::file::reader::ChunkReader;
+use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type, TypePtr};
+use quire_types::compact;
+
+use crate::dml::copy_format::parquet_values::INTERVAL_BYTES;
+
+/// Groups within each other. The node recurses through as many.
+const LEVELS_MAX: usize = 48;
+/// Rows of a batch, and about its bytes.
+const BATCH_ROWS: i64 = 8192;
+const BATCH_BYTES: i64 = 8 << 20;
+/// Of an error, which may quote the file. The node reads it last, so it must fit into a pipe.
+const MESSAGE_CHARS_MAX: usize = 500;
+
+/// Sends the columns whose names in lower case are given; all columns if none is.
+pub fn read_parquet(names: &[String]) -> Result<(), String> {
+    send(names).map_err(|error| {
+        let message = if let ParquetError::General(message) = error { message } else { error.to_string() };
+        message.chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect()
+    })
+}
+
+fn send(names: &[String]) -> Result<(), ParquetError> {
+    let file = File::from(stdin().as_fd().try_clone_to_owned()?);
+    let metadata = metadata(&file)?;
+    let fields = metadata.schema().fields();
+    let roots = (0..fields.len()).filter(|at| names.is_empty() || names.contains(&fields[*at].name().to_lowercase()));
+    let mask = ProjectionMask::roots(metadata.parquet_schema(), roots);
+    let row_bytes =
+        metadata.metadata().row_groups().iter().map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
+    let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, metadata).with_projection(mask);
+    let reader = builder.with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize).build()?;
+    let mut writer = StreamWriter::try_new_buffered(File::from(stdout().as_fd().try_clone_to_owned()?), &reader.schema())?;
+    for batch in reader {
+        // Texts would bring whole pages of the file.
+        writer.write(&compact(&batch?)?)?;
+    }
+    writer.finish()?;
+    Ok(writer.flush()?)
+}
+
+fn footer(file: &File) -> Result<Bytes, ParquetError> {
+    let cut_off = || ParquetError::General("it has no footer, so it may be cut off".into());
+    let end = file.metadata()?.len().checked_sub(8).ok_or_else(cut_off)?;
+    let mut tail = file.get_bytes(end, 8)?;
+    let length = Some(u64::from(tail.get_u32_le())).filter(|length| tail == "PAR1" && *length <= end).ok_or_else(cut_off)?;
+    file.get_bytes(end - length, length as usize)
+}
+
+/// How the file is read, so that no value loses anything.
+fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
+    let written = ParquetMetaDataReader::decode_schema(&footer(file)?)?;
+    let has_intervals = written.columns().iter().any(|leaf| leaf.converted_type() == ConvertedType::INTERVAL);
+    let schema = SchemaDescriptor::new(with_plain_intervals(&written.root_schema_ptr(), 0)?);
+    let plain = ArrowReaderMetadata::load(
+        file,
+        ArrowReaderOptions::new().with_parquet_schema(Arc::new(schema)).with_skip_arrow_metadata(has_intervals),
+    )?;
+    let mut leaves = written.columns().iter();
+    let fields: Vec<FieldRef> = plain.schema().fields().iter().map(|field| wanted(field, &mut leaves)).collect();
+    ArrowReaderMetadata::try_new(plain.metadata().clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
+}
+
+/// The schema with intervals as their bytes: the library would drop their months.
+fn with_plain_intervals(ty: &TypePtr, level: usize) -> Result<TypePtr, ParquetError> {
+    Ok(match ty.as_ref() {
+        _ if level > LEVELS_MAX => return Err(ParquetError::General(format!("its schema has more than {LEVELS_MAX} levels"))),
+        Type::GroupType { basic_info, fields } => {
+            let fields = fields.iter().map(|field| with_plain_intervals(field, level + 1)).collect::<Result<_, _>>()?;
+            Arc::new(Type::GroupType { basic_info: basic_info.clone(), fields })
+        }
+        Type::PrimitiveType { basic_info, .. } if basic_info.converted_type() == ConvertedType::INTERVAL => {
+            let bytes = Type::primitive_type_builder(ty.name(), Physical::FIXED_LEN_BYTE_ARRAY).with_length(INTERVAL_BYTES);
+            Arc::new(bytes.with_repetition(basic_info.repetition()).build()?)
+        }
+        Type::PrimitiveType { .. } => ty.clone(),
+    })
+}
+
+/// A field without dictionaries, with texts as Quire keeps them, and with Spark's timestamps in a unit that reaches the year 9999.
+fn wanted(field: &FieldRef, leaves: &mut std::slice::Iter<'_, ColumnDescPtr>) -> FieldRef {
+    let data_type = match field.data_type() {
+        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => DataType::List(wanted(item, leaves)),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|field| wanted(field, leaves)).collect()),
+        DataType::Map(entries, is_sorted) => DataType::Map(wanted(entries, leaves), *is_sorted),
+        leaf => {
+            match (if let DataType::Dictionary(_, values) = leaf { values } else { leaf }, leaves.next().map(|leaf| leaf.physical_type())) {
+                (DataType::Timestamp(_, zone), Some(Physical::INT96)) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
+                (DataType::Utf8 | DataType::LargeUtf8, _) => DataType::Utf8View,
+                (other, _) => other.clone(),
+            }
+        }
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
+}

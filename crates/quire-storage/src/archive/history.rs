@@ -1,0 +1,81 @@
+//! Which commit changed which table: the queue and the archive, read backwards as far as a person waits.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use quire_kit::task;
+use quire_objects::Objects;
+use quire_proto::v1;
+use quire_types::{Change, Event, LogTime, Lsn, TableId};
+
+use super::names::Names;
+use super::queue;
+use super::replay::ReadAhead;
+use super::restore::RestoreError;
+use crate::store::OrderedStore;
+
+/// Events of one answer: about a megabyte.
+pub(crate) const EVENTS_MAX: usize = 20_000;
+/// Objects that are read for it, and their bytes: about a second each.
+const OBJECTS_MAX: usize = 2048;
+const BYTES_MAX: u64 = 64 << 20;
+/// A search goes back over so many: more than a day of a quiet log, and ten requests to list those of a busy one.
+const CHECKPOINTS_MAX: usize = 32;
+
+/// A search from newer commits to older ones.
+pub(crate) struct Search {
+    pub(crate) tables: BTreeSet<TableId>,
+    /// The search ends above this LSN.
+    pub(crate) horizon: Lsn,
+    /// The newest commit that has not been looked at.
+    pub(crate) next: Lsn,
+    pub(crate) events: Vec<Event>,
+}
+
+impl Search {
+    /// Goes back until the horizon, a limit, or a hole in the archive. `next` is 0 if nothing is left.
+    pub(crate) async fn run(mut self, store: Arc<dyn OrderedStore>, objects: &Objects, log: &str) -> Result<Search, RestoreError> {
+        // First the queue: what has left it by then is listed.
+        let first = Lsn(self.next.0.saturating_sub(EVENTS_MAX as u64));
+        self = task::blocking(move || {
+            let queued = queue::between(store.as_ref(), first, self.next)?;
+            self.take(queued)
+        })
+        .await?;
+        let names = Names::of(log);
+        let listing = names.checkpoints(objects).await?;
+        let from = listing.checkpoints.iter().map(|checkpoint| checkpoint.lsn).filter(|lsn| *lsn < self.next).nth_back(CHECKPOINTS_MAX);
+        let listing = names.with_changes(objects, listing, from.unwrap_or(Lsn(0))).await?;
+        let (mut unread, mut bytes) = (VecDeque::new(), 0);
+        for changes in listing.changes.iter().rev().filter(|changes| changes.first <= self.next && changes.last > self.horizon) {
+            if unread.len() < OBJECTS_MAX && bytes < BYTES_MAX {
+                bytes += changes.bytes;
+                unread.push_back((changes.key.clone(), changes.bytes));
+            }
+        }
+        let mut parts = ReadAhead::new(objects, log, unread);
+        while self.events.len() < EVENTS_MAX
+            && let Some(decided) = parts.read_next().await?
+        {
+            self = task::blocking(move || self.take(decided)).await?;
+        }
+        if self.next <= self.horizon || from.is_none() && listing.first_change().is_some_and(|first| self.next < first) {
+            self.next = Lsn(0);
+        }
+        Ok(self)
+    }
+
+    fn take(mut self, decided: Vec<v1::Decided>) -> Result<Search, RestoreError> {
+        for v1::Decided { lsn, at_us, changes, .. } in decided.into_iter().rev() {
+            if lsn != self.next.0 || self.next <= self.horizon || self.events.len() >= EVENTS_MAX {
+                continue;
+            }
+            let changes = changes.into_iter().map(Change::try_from).collect::<Result<Vec<_>, _>>();
+            let changes = changes.map_err(|error| RestoreError::Archive(format!("what was decided at LSN {lsn} is damaged: {error}")))?;
+            self.events
+                .extend(Event::all(self.next, LogTime(at_us), &changes).into_iter().filter(|event| self.tables.contains(&event.table)));
+            self.next.0 -= 1;
+        }
+        Ok(self)
+    }
+}

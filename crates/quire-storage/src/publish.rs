@@ -1,0 +1,205 @@
+//! Iceberg: the leader describes the tables of published databases to other engines, all of a database at one LSN.
+//!
+//! Nothing of it is in the log, and a new leader begins anew. `table` makes a table's snapshot out of what `segment` makes of each segment,
+//! and `files` puts the objects and removes those that no recent snapshot names.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use quire_kit::Shutdown;
+use quire_kit::clock::{self, Instant};
+use quire_objects::{ObjectError, Objects};
+use quire_types::{Catalog, DatabaseId, LogTime, Lsn, Publication, TableId, View};
+
+use crate::KeepOptions;
+use crate::pages::PageStore;
+use crate::readers::PUBLISHER;
+use crate::replica::Replica;
+use crate::retired::RetiredSegments;
+
+mod files;
+mod segment;
+mod table;
+
+use files::Files;
+use table::Table;
+
+/// Between two looks for changes.
+const TICK: Duration = Duration::from_secs(1);
+/// Between two snapshots of a database, at least. With the work of a round, the newest one is less than 15 s old.
+const INTERVAL: Duration = Duration::from_secs(7);
+/// A round begins to read no large segment after so long. The segment's table is late, and the others are not.
+const READING_MAX: Duration = Duration::from_secs(3);
+/// Tables whose objects are put at once.
+const TABLES_AT_ONCE: usize = 16;
+/// The files of a replaced snapshot stay for so long, if the history keeps its segments.
+const KEEP: Duration = Duration::from_secs(3600);
+
+/// Where the Iceberg files of a log are.
+pub(crate) fn folder(log: &str) -> String {
+    format!("iceberg/{log}")
+}
+
+/// Why a table stays as it was published last.
+#[derive(Debug, thiserror::Error)]
+enum PublishError {
+    #[error("its segments are being checked or converted")]
+    Unprepared,
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error(transparent)]
+    Iceberg(#[from] quire_iceberg::IcebergError),
+    #[error("its rows cannot be read: {0}")]
+    Rows(String),
+}
+
+fn unreadable(error: impl ToString) -> PublishError {
+    PublishError::Rows(error.to_string())
+}
+
+/// What readers are told.
+#[derive(Default)]
+pub(crate) struct Publications(Mutex<BTreeMap<DatabaseId, BTreeMap<TableId, (Publication, Arc<str>)>>>);
+
+impl Publications {
+    /// The tables of a database, without their metadata.
+    pub(crate) fn of_database(&self, database: DatabaseId) -> Vec<Publication> {
+        self.0.lock().get(&database).into_iter().flatten().map(|(_, (publication, _))| publication.clone()).collect()
+    }
+
+    pub(crate) fn of_table(&self, table: TableId) -> Option<Publication> {
+        let (publication, metadata) = self.0.lock().values().find_map(|tables| tables.get(&table)).cloned()?;
+        Some(Publication { metadata: metadata.to_string(), ..publication })
+    }
+}
+
+/// Publishes while its node leads.
+pub(crate) struct Publisher {
+    replica: Arc<Replica>,
+    objects: Objects,
+    pages: Arc<PageStore>,
+    retired: Arc<RetiredSegments>,
+    keep: Duration,
+    pub(crate) publications: Arc<Publications>,
+    /// The oldest LSN at which a current snapshot's segments were all in their manifest.
+    held: Mutex<Option<Lsn>>,
+}
+
+/// One publication of one database.
+struct Round<'a> {
+    publisher: &'a Publisher,
+    files: &'a Files,
+    view: &'a View,
+    catalog: Catalog,
+    at: LogTime,
+    began: Instant,
+    /// Held while a segment or a delta is in memory.
+    reading: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct Database {
+    tables: BTreeMap<TableId, Table>,
+    published: Option<Instant>,
+}
+
+impl Publisher {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        objects: Objects,
+        pages: Arc<PageStore>,
+        retired: Arc<RetiredSegments>,
+        keep: &KeepOptions,
+    ) -> Publisher {
+        Publisher { replica, objects, pages, retired, keep: keep.objects().min(KEEP), publications: Arc::default(), held: Mutex::default() }
+    }
+
+    /// Publishes until `shutdown`. Runs on every node, acts on the leader.
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        let terms = async {
+            loop {
+                clock::sleep(TICK).await;
+                if let Some(log) = self.replica.published().log_name().filter(|_| self.replica.is_leader()) {
+                    self.lead(Files::new(self.objects.clone(), folder(&log), self.keep)).await;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = shutdown.triggered() => {}
+            _ = Box::pin(terms) => {}
+        }
+    }
+
+    /// Publishes until the node's term ends.
+    async fn lead(&self, files: Files) {
+        let term = self.replica.term();
+        let leading = async {
+            while self.replica.is_leader() && self.replica.term() == term {
+                self.hold();
+                clock::sleep(TICK).await;
+            }
+        };
+        let publishing = async {
+            let mut databases = BTreeMap::new();
+            loop {
+                self.look(&mut databases, &files).await;
+                clock::sleep(TICK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = leading => {}
+            _ = Box::pin(publishing) => {}
+        }
+        self.publications.0.lock().clear();
+        *self.held.lock() = None;
+    }
+
+    fn hold(&self) {
+        self.held.lock().iter().for_each(|lsn| self.retired.readers.hold(PUBLISHER, "iceberg", *lsn));
+    }
+
+    async fn look(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) {
+        let (view, began) = (self.replica.view(), clock::now());
+        let published: Vec<DatabaseId> =
+            view.catalog.databases.values().filter(|database| database.is_published()).map(|database| database.id).collect();
+        databases.retain(|id, _| published.contains(id));
+        self.publications.0.lock().retain(|id, _| published.contains(id));
+        let needed = databases.values().flat_map(|database| database.tables.values()).filter_map(|table| table.right_at);
+        *self.held.lock() = needed.chain(published.first().map(|_| view.lsn)).min();
+        self.hold();
+        for id in published {
+            let database = databases.entry(id).or_default();
+            if database.published.is_none_or(|last| clock::since(last) >= INTERVAL) {
+                let (catalog, at) = (view.catalog.of_database(id), LogTime(clock::wall().as_micros() as u64));
+                let round = Round { publisher: self, files, view: &view, catalog, at, began, reading: tokio::sync::Mutex::default() };
+                self.publish(database, &round).await;
+            }
+        }
+        if let Err(error) = files.collect(databases.values().flat_map(|database| database.tables.values()).collect(), &self.replica).await {
+            tracing::info!(%error, "cannot remove old Iceberg files yet");
+        }
+    }
+
+    async fn publish(&self, database: &mut Database, round: &Round<'_>) {
+        let count = database.tables.len();
+        database.tables.retain(|id, _| round.catalog.tables.contains_key(id));
+        let has_lost_table = database.tables.len() < count;
+        for def in round.catalog.tables.values() {
+            database.tables.entry(def.id).or_insert_with(|| Table::new(def.id));
+        }
+        if !has_lost_table && database.tables.values().all(|table| table.is_as_in(round)) {
+            return database.tables.values_mut().for_each(|table| table.right_at = Some(round.view.lsn));
+        }
+        let work: Vec<_> = database.tables.values_mut().map(|table| table.publish(round).boxed()).collect();
+        futures::stream::iter(work).buffer_unordered(TABLES_AT_ONCE).count().await;
+        database.published = Some(round.began);
+        let tables = database.tables.iter().map(|(id, table)| (*id, (table.publication.clone(), table.metadata.clone())));
+        self.publications.0.lock().insert(round.catalog.database, tables.collect());
+        metrics::histogram!("quire_iceberg_publish_seconds").record(clock::since(round.began).as_secs_f64());
+    }
+}

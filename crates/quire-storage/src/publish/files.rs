@@ -1,0 +1,103 @@
+//! The objects below `iceberg/<log>/`: each is put once, and removed some time after the last snapshot that names it was replaced.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
+use quire_kit::clock::{self, Instant};
+use quire_kit::random;
+use quire_objects::{ObjectError, Objects};
+use quire_types::{Lsn, TableId};
+
+use super::table::Table;
+use crate::replica::Replica;
+
+/// Between two collections.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
+/// A collection begins no further removals after so long, because the next snapshot waits for it.
+const COLLECT_MAX: Duration = Duration::from_secs(2);
+const REMOVED_AT_ONCE: usize = 64;
+
+pub(super) struct Files {
+    objects: Objects,
+    /// What turns a key into a URL.
+    root: String,
+    folder: String,
+    pub(super) keep: Duration,
+    /// By URL, since when no snapshot names the object.
+    unused: Mutex<BTreeMap<String, Option<Instant>>>,
+    /// When the last collection was, and whether one has listed the objects of earlier leaders.
+    collected: Mutex<(Instant, bool)>,
+}
+
+impl Files {
+    pub(super) fn new(objects: Objects, folder: String, keep: Duration) -> Files {
+        let root = format!("{}/", objects.url().trim_end_matches('/'));
+        Files { objects, root, folder, keep, unused: Mutex::default(), collected: Mutex::new((clock::now(), false)) }
+    }
+
+    pub(super) fn url(&self, key: &str) -> String {
+        format!("{}{key}", self.root)
+    }
+
+    /// The URL of a table's folder.
+    pub(super) fn location(&self, table: TableId) -> String {
+        self.url(&format!("{}/{table}", self.folder))
+    }
+
+    /// A URL in `data` or `metadata` that no other leader chooses. The names of a folder sort by LSN.
+    pub(super) fn new_url(&self, table: TableId, lsn: Lsn, (folder, suffix): (&str, &str)) -> String {
+        format!("{}/{folder}/{:020}-{:016x}.{suffix}", self.location(table), lsn.0, random::u64())
+    }
+
+    /// Puts an object unless it is there.
+    pub(super) async fn put(&self, url: &str, bytes: Bytes) -> Result<(), ObjectError> {
+        self.unused.lock().insert(url.to_string(), None);
+        metrics::counter!("quire_storage_written_bytes_total", "by" => "iceberg").increment(bytes.len() as u64);
+        self.objects.put_if_absent(&url[self.root.len()..], bytes).await.map(drop)
+    }
+
+    pub(super) async fn length(&self, url: &str) -> Result<u64, ObjectError> {
+        Ok(self.objects.head(&url[self.root.len()..]).await?.bytes)
+    }
+
+    /// Removes the objects that these tables have not named for long enough.
+    pub(super) async fn collect(&self, tables: Vec<&Table>, replica: &Replica) -> Result<(), ObjectError> {
+        let (now, (last, has_listed)) = (clock::now(), *self.collected.lock());
+        if now - last < COLLECT_INTERVAL {
+            return Ok(());
+        }
+        self.collected.lock().0 = now;
+        if !has_listed {
+            let found = self.objects.list(&self.folder).await?;
+            self.unused.lock().extend(found.iter().map(|object| (self.url(&object.key), None)));
+            self.collected.lock().1 = true;
+        }
+        let due = self.due(&tables, now);
+        // Another leader may use a converted copy again.
+        if due.is_empty() || replica.linearize().await.is_err() {
+            return Ok(());
+        }
+        for urls in due.chunks(REMOVED_AT_ONCE) {
+            if clock::since(now) < COLLECT_MAX {
+                try_join_all(urls.iter().map(|url| self.objects.delete(&url[self.root.len()..])).collect::<Vec<_>>()).await?;
+                let mut unused = self.unused.lock();
+                for url in urls {
+                    unused.remove(url);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn due(&self, tables: &[&Table], now: Instant) -> Vec<String> {
+        let mut unused = self.unused.lock();
+        unused.values_mut().for_each(|since| *since = since.or(Some(now)));
+        for url in tables.iter().flat_map(|table| table.urls()) {
+            unused.get_mut(url).into_iter().for_each(|since| *since = None);
+        }
+        unused.iter().filter(|(_, since)| since.is_some_and(|since| now - since >= self.keep)).map(|(url, _)| url.clone()).collect()
+    }
+}

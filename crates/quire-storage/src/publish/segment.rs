@@ -1,0 +1,178 @@
+//! A segment as a data file: the segment itself, or a converted copy where readers would misread it; and its deleted positions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray};
+use arrow::datatypes::Int64Type;
+use futures::future::try_join_all;
+use quire_iceberg::{DataFile, DataWriter, is_converted, may_be_misread, misread_rows, position_deletes};
+use quire_kit::{clock, task};
+use quire_objects::ObjectError;
+use quire_segment::{Footer, decode, missing_values};
+use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN, RowId, RowIds, RowSet, SegmentMeta, SqlType, TableId, page_checksum};
+
+use super::{PublishError, READING_MAX, Round, unreadable};
+
+/// A smaller segment is read however long the round has taken, so that a table's seals do not wait for another table's load.
+const LARGE_BYTES: u64 = 4 << 20;
+
+/// What is published of a segment.
+pub(super) struct Published {
+    /// The columns in which its rows have values.
+    columns: Vec<(ColumnId, SqlType)>,
+    pub(super) data: Arc<DataFile>,
+    pub(super) is_copy: bool,
+    /// By column, the rows that a reader would misread.
+    pub(super) misread: BTreeMap<ColumnId, RowSet>,
+    pub(super) deletes: Option<Arc<DataFile>>,
+    pub(super) may_have_new_deletes: bool,
+}
+
+/// Reads a segment through the node's cache.
+struct Reader<'a> {
+    round: &'a Round<'a>,
+    segment: &'a Arc<SegmentMeta>,
+    footer: Arc<Footer>,
+}
+
+/// The columns that the segment has, and those that were added later with a default.
+fn with_values<'a>(segment: &'a SegmentMeta, columns: &'a [ColumnDef]) -> impl Iterator<Item = &'a ColumnDef> {
+    columns.iter().filter(|column| column.missing.is_some() || segment.column_ordinal(column.id).is_some())
+}
+
+impl Published {
+    pub(super) fn fits(&self, segment: &SegmentMeta, columns: &[ColumnDef]) -> bool {
+        with_values(segment, columns).all(|column| self.columns.contains(&(column.id, column.ty)))
+    }
+
+    /// Checks the values of a segment, and converts it if need be.
+    pub(super) async fn new(
+        round: &Round<'_>,
+        table: TableId,
+        segment: &Arc<SegmentMeta>,
+        columns: &[ColumnDef],
+    ) -> Result<Published, PublishError> {
+        let (reader, columns) = (Reader::new(round, segment)?, with_values(segment, columns).cloned().collect::<Vec<_>>());
+        let suspects: Vec<ColumnDef> = columns.iter().filter(|column| may_be_misread(segment, column)).cloned().collect();
+        let is_copy = !reader.footer.has_field_ids()
+            || columns.iter().any(|column| is_converted(column.ty) || segment.column_ordinal(column.id).is_none());
+        let reading = if is_copy || !suspects.is_empty() { Some(round.reading.lock().await) } else { None };
+        if reading.is_some() && segment.bytes >= LARGE_BYTES && clock::since(round.began) > READING_MAX {
+            return Err(PublishError::Unprepared);
+        }
+        let data = match is_copy {
+            true => reader.copy(table, &columns).await?,
+            false => DataFile::new(
+                round.files.url(&SegmentMeta::object_key(segment.table, segment.id, segment.term)),
+                segment.rows,
+                segment.bytes,
+            ),
+        };
+        let (data, misread) = (Arc::new(data.with_statistics(segment, &columns)), reader.misread(&suspects).await?);
+        Ok(Published {
+            columns: columns.iter().map(|column| (column.id, column.ty)).collect(),
+            data,
+            is_copy,
+            misread,
+            deletes: None,
+            may_have_new_deletes: true,
+        })
+    }
+
+    /// Writes the segment's deleted positions if they have become more.
+    pub(super) async fn delete(
+        &mut self,
+        round: &Round<'_>,
+        table: TableId,
+        segment: &Arc<SegmentMeta>,
+        deleted: &RowSet,
+    ) -> Result<(), PublishError> {
+        if self.may_have_new_deletes && deleted.any_in(segment.row_id_min..=segment.row_id_max) {
+            let (ids, deleted) = (Reader::new(round, segment)?.row_ids().await?, deleted.clone());
+            let (url, data) = (round.files.new_url(table, round.view.lsn, ("data", "deletes.parquet")), self.data.clone());
+            let known = self.deletes.as_ref().map_or(0, |file| file.rows);
+            let made = task::blocking(move || {
+                let positions: Vec<i64> =
+                    (0..).zip(deleted.absent_of(&ids)).filter(|(_, is_live)| !is_live).map(|(position, _)| position).collect();
+                (positions.len() as u64 > known).then(|| position_deletes(url, &data, &positions)).transpose()
+            });
+            if let Some((file, bytes)) = made.await? {
+                round.files.put(&file.path, bytes).await?;
+                self.deletes = Some(Arc::new(file));
+            }
+        }
+        self.may_have_new_deletes = false;
+        Ok(())
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn new(round: &'a Round<'a>, segment: &'a Arc<SegmentMeta>) -> Result<Reader<'a>, PublishError> {
+        Ok(Reader { round, segment, footer: Arc::new(Footer::parse(segment).map_err(unreadable)?) })
+    }
+
+    /// The same rows in the same order. The name says what the copy has, so the next leader finds it.
+    async fn copy(&self, table: TableId, columns: &[ColumnDef]) -> Result<DataFile, PublishError> {
+        // A Parquet file without columns has no rows.
+        let nulls = [ColumnDef::new(ColumnId(quire_segment::field_ids::LAST), "_quire_nothing", SqlType::Bool)];
+        let (files, columns) = (self.round.files, if columns.is_empty() { &nulls } else { columns });
+        let ids: Vec<u8> = columns.iter().flat_map(|column| column.id.0.to_be_bytes()).collect();
+        let url = format!("{}/data/{:016x}-{:016x}.parquet", files.location(table), self.segment.id.0, page_checksum(&ids));
+        let bytes = match files.length(&url).await {
+            Err(ObjectError::NotFound { .. }) => {
+                let mut writer = DataWriter::new(columns)?;
+                for row_group in 0..self.segment.row_groups.len() {
+                    let values = self.read(row_group, columns).await?;
+                    writer = task::blocking(move || writer.write(&values).map(|()| writer)).await?;
+                }
+                files.put(&url, writer.finish()?).await?;
+                files.length(&url).await?
+            }
+            found => found?,
+        };
+        Ok(DataFile::new(url, self.segment.rows, bytes))
+    }
+
+    async fn misread(&self, columns: &[ColumnDef]) -> Result<BTreeMap<ColumnId, RowSet>, PublishError> {
+        let (mut positions, mut first) = (vec![], 0);
+        for (row_group, meta) in self.segment.row_groups.iter().enumerate() {
+            for (column, values) in columns.iter().zip(self.read(row_group, columns).await?) {
+                positions.extend(misread_rows(&values, column.ty)?.into_iter().map(|row| (column.id, first + row)));
+            }
+            first += meta.rows as usize;
+        }
+        let ids = if positions.is_empty() { vec![] } else { self.row_ids().await? };
+        let mut misread: BTreeMap<ColumnId, RowSet> = BTreeMap::new();
+        for (column, position) in positions {
+            misread.entry(column).or_default().insert(RowId(ids[position] as u64));
+        }
+        Ok(misread)
+    }
+
+    async fn row_ids(&self) -> Result<Vec<i64>, PublishError> {
+        if let RowIds::Base(base) = self.segment.row_ids {
+            return Ok((base.0 as i64..).take(self.segment.rows as usize).collect());
+        }
+        let (column, mut ids) = ([ColumnDef::new(ROW_ID_COLUMN, "", SqlType::Int8)], vec![]);
+        for row_group in 0..self.segment.row_groups.len() {
+            ids.extend_from_slice(self.read(row_group, &column).await?[0].as_primitive::<Int64Type>().values());
+        }
+        Ok(ids)
+    }
+
+    async fn read(&self, row_group: usize, columns: &[ColumnDef]) -> Result<Vec<ArrayRef>, PublishError> {
+        let reads: Vec<_> = columns
+            .iter()
+            .filter_map(|column| self.segment.page_read(row_group, column.id))
+            .map(|read| self.round.publisher.pages.read(read))
+            .collect();
+        let mut pages = try_join_all(reads).await.map_err(unreadable)?.into_iter();
+        let (footer, segment, columns) = (self.footer.clone(), self.segment.clone(), columns.to_vec());
+        let values = move |column: ColumnDef| match segment.column_ordinal(column.id).and_then(|_| pages.next()) {
+            Some((page, _)) => decode(&footer, &segment, row_group, column.id, column.ty, page),
+            None => missing_values(&column, segment.row_groups[row_group].rows as usize),
+        };
+        task::blocking(move || columns.into_iter().map(values).collect::<Result<_, _>>()).await.map_err(unreadable)
+    }
+}

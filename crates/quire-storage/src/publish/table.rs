@@ -1,0 +1,235 @@
+//! One table's snapshots: its segments, their deleted positions, and its delta as one more data file.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use quire_iceberg::{
+    Content, DataFile, DataWriter, Manifest, Snapshot, iceberg_type, manifest, manifest_list, misread_rows, table_metadata, table_omission,
+};
+use quire_kit::task;
+use quire_types::{ColumnDef, ColumnId, Lsn, Publication, RowSet, SegmentId, TableDef, TableId, TableView};
+use serde_json::Value;
+
+use super::segment::Published;
+use super::{PublishError, Round, unreadable};
+use crate::seal;
+
+/// Earlier snapshots in a metadata file. With them a reader gets several tables at one LSN, although it loads one after the other.
+const EARLIER_MAX: usize = 16;
+/// Segments whose deleted positions are written at once, each with 8 MiB of row ids.
+const DELETES_AT_ONCE: usize = 4;
+
+#[derive(Default)]
+pub(super) struct Table {
+    pub(super) publication: Publication,
+    pub(super) metadata: Arc<str>,
+    /// The newest LSN at which the table was as it is published.
+    pub(super) right_at: Option<Lsn>,
+    /// The table as it is published, and why it is left out.
+    source: Option<(Arc<TableDef>, Arc<TableView>, Option<&'static str>)>,
+    contents: Arc<Contents>,
+    snapshots: Vec<Snapshot>,
+    /// What is ready of the next snapshot.
+    segments: HashMap<SegmentId, Published>,
+    /// The deleted rows of which `segments` know.
+    deleted: RowSet,
+}
+
+/// What the snapshots of an unchanged table have in common.
+#[derive(Default)]
+struct Contents {
+    schema: Value,
+    manifests: Vec<Manifest>,
+    /// The URL of the manifest list; empty if the table is left out.
+    list: String,
+    omissions: Vec<String>,
+}
+
+impl Table {
+    pub(super) fn new(table: TableId) -> Table {
+        Table { publication: Publication { table, ..Publication::default() }, ..Table::default() }
+    }
+
+    /// The objects that the current snapshot names, and those that are ready for the next.
+    pub(super) fn urls(&self) -> impl Iterator<Item = &String> {
+        let ready = self.segments.values().flat_map(|segment| segment.deletes.iter().chain([&segment.data]));
+        let files = self.contents.manifests.iter().flat_map(|manifest| &manifest.files).chain(ready).map(|file| &file.path);
+        files.chain(self.contents.manifests.iter().map(|manifest| &manifest.path)).chain([&self.contents.list, &self.publication.location])
+    }
+
+    fn source_in(&self, round: &Round<'_>) -> (Arc<TableDef>, Arc<TableView>, Option<&'static str>) {
+        let def = &round.catalog.tables[&self.publication.table];
+        (def.clone(), round.view.tables[&def.id].clone(), table_omission(def, &round.catalog))
+    }
+
+    pub(super) fn is_as_in(&self, round: &Round<'_>) -> bool {
+        let (def, rows, omission) = self.source_in(round);
+        let is_same = |old: &(_, _, _)| Arc::ptr_eq(&old.0, &def) && Arc::ptr_eq(&old.1, &rows) && old.2 == omission;
+        !self.publication.is_late && self.source.as_ref().is_some_and(is_same)
+    }
+
+    /// Publishes the table at the round's LSN, or notes why it is late.
+    pub(super) async fn publish(&mut self, round: &Round<'_>) {
+        let Err(error) = self.try_to_publish(round).await else { return };
+        if !matches!(error, PublishError::Unprepared) {
+            tracing::warn!(table = self.publication.table.0, %error, "a table is not published as Iceberg, trying again later");
+            metrics::counter!("quire_iceberg_failures_total").increment(1);
+        }
+        self.publication.is_late = true;
+        self.publication.omissions =
+            self.contents.omissions.iter().cloned().chain([format!("the newest commits, because {error}")]).collect();
+    }
+
+    async fn try_to_publish(&mut self, round: &Round<'_>) -> Result<(), PublishError> {
+        let ((def, rows, omission), lsn, files) = (self.source_in(round), round.view.lsn, round.files);
+        let contents = match omission {
+            _ if self.is_as_in(round) && self.publication.lsn == lsn => return Ok(()),
+            _ if self.is_as_in(round) => self.contents.clone(),
+            None => Arc::new(self.contents(round, &def, &rows).await?),
+            Some(why) => {
+                self.segments.clear();
+                Arc::new(Contents { omissions: vec![why.into()], ..Contents::default() })
+            }
+        };
+        let copied_bytes = self.segments.values().filter(|segment| segment.is_copy).map(|segment| segment.data.bytes).sum();
+        let mut publication =
+            Publication { table: def.id, lsn, at: round.at, copied_bytes, omissions: contents.omissions.clone(), ..Publication::default() };
+        // A snapshot's files stay for a time after the next snapshot has come.
+        let are_gone = self
+            .snapshots
+            .iter()
+            .skip(1)
+            .take_while(|next| u128::from(round.at.0.saturating_sub(next.at.0)) > files.keep.as_micros() / 2)
+            .count();
+        self.snapshots.drain(..are_gone.max(self.snapshots.len().saturating_sub(EARLIER_MAX)));
+        self.snapshots.retain(|_| contents.schema == self.contents.schema);
+        if !contents.list.is_empty() {
+            let snapshot = Snapshot::new(lsn, round.at, contents.list.clone(), &contents.manifests);
+            let metadata = table_metadata(&files.location(def.id), &contents.schema, &self.snapshots, &snapshot);
+            publication.location = files.new_url(def.id, lsn, ("metadata", "metadata.json"));
+            files.put(&publication.location, metadata.clone().into()).await?;
+            self.metadata = metadata.into();
+            self.snapshots.push(snapshot);
+        }
+        (self.publication, self.contents, self.right_at, self.source) = (publication, contents, Some(lsn), Some((def, rows, omission)));
+        Ok(())
+    }
+
+    async fn contents(&mut self, round: &Round<'_>, def: &Arc<TableDef>, rows: &Arc<TableView>) -> Result<Contents, PublishError> {
+        let (columns, others): (Vec<_>, Vec<_>) = def.columns.iter().cloned().partition(|column| iceberg_type(column).is_some());
+        let mut omissions: Vec<String> =
+            others.iter().map(|column| format!("column \"{}\", because Iceberg has no such type", column.name)).collect();
+        if columns.is_empty() {
+            omissions.push("the table, because it has no other column".into());
+            return Ok(Contents { omissions, ..Contents::default() });
+        }
+        self.prepare_segments(round, rows, &columns).await?;
+        let (delta, mut misread) = delta(round, def, rows, &columns).await?;
+        let segments: Vec<&Published> = rows.segments.iter().map(|segment| &self.segments[&segment.id]).collect();
+        misread.extend(
+            segments
+                .iter()
+                .flat_map(|segment| &segment.misread)
+                .filter(|(_, ids)| !rows.deleted.is_superset(ids))
+                .map(|(column, _)| column),
+        );
+        let (others, columns): (Vec<_>, Vec<_>) = columns.iter().partition(|column| misread.contains(&column.id));
+        let why = "a row has an infinite date or time, 24:00, or an array with several dimensions or other bounds";
+        omissions.extend(others.iter().map(|column| format!("column \"{}\", because {why}", column.name)));
+        if columns.is_empty() {
+            return Ok(Contents { omissions, ..Contents::default() });
+        }
+        let (schema, mut manifests) = (quire_iceberg::schema(columns.into_iter()), vec![]);
+        let data = segments.iter().map(|segment| segment.data.clone()).collect();
+        let deletes = segments.iter().filter_map(|segment| segment.deletes.clone()).collect();
+        for (content, files) in [(Content::Data, data), (Content::Data, Vec::from_iter(delta)), (Content::Deletes, deletes)] {
+            manifests.extend(self.manifest(round, content, files, &schema).await?);
+        }
+        let list = round.files.new_url(def.id, round.view.lsn, ("metadata", "list.avro"));
+        round.files.put(&list, manifest_list(&manifests)?).await?;
+        Ok(Contents { schema, manifests, list, omissions })
+    }
+
+    /// Brings `segments` up to date. What is done stays done if this fails.
+    async fn prepare_segments(&mut self, round: &Round<'_>, rows: &TableView, columns: &[ColumnDef]) -> Result<(), PublishError> {
+        let (table, mut newly_deleted) = (self.publication.table, rows.deleted.clone());
+        newly_deleted.remove(&std::mem::replace(&mut self.deleted, rows.deleted.clone()));
+        let metas: HashMap<SegmentId, _> = rows.segments.iter().map(|segment| (segment.id, segment)).collect();
+        self.segments.retain(|id, known| metas.get(id).is_some_and(|segment| known.fits(segment, columns)));
+        self.segments
+            .iter_mut()
+            .for_each(|(id, known)| known.may_have_new_deletes |= newly_deleted.any_in(metas[id].row_id_min..=metas[id].row_id_max));
+        let known: HashSet<SegmentId> = self.segments.keys().copied().collect();
+        for segment in rows.segments.iter() {
+            if !known.contains(&segment.id) {
+                self.segments.insert(segment.id, Published::new(round, table, segment, columns).await?);
+            }
+        }
+        let deletes: Vec<_> =
+            self.segments.iter_mut().map(|(id, known)| known.delete(round, table, metas[id], &rows.deleted).boxed()).collect();
+        futures::stream::iter(deletes).buffer_unordered(DELETES_AT_ONCE).try_collect().await
+    }
+
+    /// A manifest of these files: the last snapshot's, if that has the same.
+    async fn manifest(
+        &self,
+        round: &Round<'_>,
+        content: Content,
+        files: Vec<Arc<DataFile>>,
+        schema: &Value,
+    ) -> Result<Option<Manifest>, PublishError> {
+        let is_same = |old: &&Manifest| {
+            *schema == self.contents.schema && old.files.iter().map(|file| &file.path).eq(files.iter().map(|file| &file.path))
+        };
+        let old = self.contents.manifests.iter().find(is_same);
+        if old.is_some() || files.is_empty() {
+            return Ok(old.cloned());
+        }
+        let (lsn, schema) = (round.view.lsn, schema.clone());
+        let url = round.files.new_url(self.publication.table, lsn, ("metadata", "manifest.avro"));
+        let (manifest, bytes) = task::blocking(move || manifest(url, content, files, &schema, lsn)).await?;
+        round.files.put(&manifest.path, bytes).await?;
+        Ok(Some(manifest))
+    }
+}
+
+/// The rows that are in no segment yet as a data file, and the columns in which a reader would misread one of them.
+async fn delta(
+    round: &Round<'_>,
+    def: &Arc<TableDef>,
+    rows: &Arc<TableView>,
+    columns: &[ColumnDef],
+) -> Result<(Option<Arc<DataFile>>, BTreeSet<ColumnId>), PublishError> {
+    if rows.delta.is_empty() {
+        return Ok((None, BTreeSet::new()));
+    }
+    let url = round.files.new_url(def.id, round.view.lsn, ("data", "delta.parquet"));
+    let (replica, def, rows, mut writer) = (round.publisher.replica.clone(), def.clone(), rows.clone(), DataWriter::new(columns)?);
+    let reading = round.reading.lock().await;
+    let made = task::blocking(move || {
+        let mut batches = vec![];
+        for batch in rows.delta.iter() {
+            batches.push((
+                *batch,
+                replica.delta(def.id, batch.first).map_err(unreadable)?.ok_or_else(|| unreadable("a delta batch is gone"))?,
+            ));
+        }
+        let (live, _) = seal::rows::live(&def, &batches, &rows.deleted).map_err(unreadable)?;
+        let (mut published, mut misread) = (vec![], BTreeSet::new());
+        for (column, values) in def.columns.iter().zip(live.columns()).filter(|(column, _)| iceberg_type(column).is_some()) {
+            misread.extend(misread_rows(values, column.ty)?.first().map(|_| column.id));
+            published.push(values.clone());
+        }
+        writer.write(&published)?;
+        Ok::<_, PublishError>((writer.finish()?, live.num_rows() as u64, misread))
+    });
+    let (bytes, count, misread) = made.await?;
+    drop(reading);
+    if count == 0 {
+        return Ok((None, misread));
+    }
+    let file = DataFile::new(url, count, bytes.len() as u64);
+    round.files.put(&file.path, bytes).await?;
+    Ok((Some(Arc::new(file)), misread))
+}

@@ -1,0 +1,182 @@
+//! The maps of the catalog. All databases share one catalog, so a change or a lookup in one database must not visit the entries of the others.
+
+use std::borrow::Borrow;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use crate::{
+    CommentTarget, DatabaseId, FunctionDef, FunctionId, RightsTarget, SchemaDef, SchemaId, SequenceDef, TableDef, TableId, TriggerDef,
+    TypeDef, TypeId, ViewDef,
+};
+
+/// The key of an entry that belongs to a group: a table to its schema, a comment to its object.
+pub trait GroupedKey<V>: Ord + Clone {
+    /// What the entries belong to.
+    type Group: Ord + Copy + std::fmt::Debug;
+
+    /// The group of the entry with this key and value.
+    fn group(&self, value: &V) -> Self::Group;
+}
+
+/// An ordered map with an index by group. A clone shares all entries.
+#[derive(Clone, Debug)]
+pub struct GroupedMap<K: GroupedKey<V>, V> {
+    by_key: OrdMap<K, V>,
+    /// `None` is in no entry: it is where the range of a group begins.
+    by_group: OrdMap<(K::Group, Option<K>), V>,
+}
+
+impl<K: GroupedKey<V>, V: Clone> GroupedMap<K, V> {
+    /// Adds or replaces an entry, and returns the replaced value.
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        let old = self.by_key.insert(key.clone(), value.clone());
+        if let Some(old) = &old {
+            self.by_group.remove(&(key.group(old), Some(key.clone())));
+        }
+        self.by_group.insert((key.group(&value), Some(key)), value);
+        old
+    }
+
+    /// Removes an entry, and returns its value.
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        let old = self.by_key.remove(key)?;
+        self.by_group.remove(&(key.group(&old), Some(key.clone())));
+        Some(old)
+    }
+
+    /// Inserts the value, or removes the entry if there is none.
+    pub fn set(&mut self, key: K, value: Option<V>) {
+        match value {
+            Some(value) => self.insert(key, value),
+            None => self.remove(&key),
+        };
+    }
+
+    /// Keeps the entries that meet the condition.
+    pub fn retain(&mut self, mut keeps: impl FnMut(&K, &V) -> bool) {
+        for (key, _) in self.by_key.clone().iter().filter(|(key, value)| !keeps(key, value)) {
+            self.remove(key);
+        }
+    }
+
+    /// The entries of a group, in the order of their keys.
+    pub fn of(&self, group: K::Group) -> impl Iterator<Item = (&K, &V)> {
+        let entries = self.by_group.range((group, None)..).take_while(move |((other, _), _)| *other == group);
+        entries.filter_map(|((_, key), value)| Some((key.as_ref()?, value)))
+    }
+
+    /// The values of a group, in the order of their keys.
+    pub fn values_of(&self, group: K::Group) -> impl Iterator<Item = &V> {
+        self.of(group).map(|(_, value)| value)
+    }
+
+    /// The map with only these groups, each of which is given once.
+    pub fn only(&self, groups: impl Iterator<Item = K::Group>) -> Self {
+        let kept: Vec<(&K, &V)> = if self.is_empty() { vec![] } else { groups.flat_map(|group| self.of(group)).collect() };
+        if kept.len() == self.len() { self.clone() } else { kept.into_iter().collect() }
+    }
+}
+
+impl<K: GroupedKey<V>, V> Default for GroupedMap<K, V> {
+    fn default() -> Self {
+        GroupedMap { by_key: OrdMap::new(), by_group: OrdMap::new() }
+    }
+}
+
+impl<K: GroupedKey<V>, V> Deref for GroupedMap<K, V> {
+    type Target = OrdMap<K, V>;
+
+    fn deref(&self) -> &OrdMap<K, V> {
+        &self.by_key
+    }
+}
+
+impl<K: GroupedKey<V>, V: PartialEq> PartialEq for GroupedMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_key == other.by_key
+    }
+}
+
+impl<K: GroupedKey<V>, V: Eq> Eq for GroupedMap<K, V> {}
+
+impl<K: GroupedKey<V>, V: Clone, A: Borrow<K>, B: Borrow<V>> Extend<(A, B)> for GroupedMap<K, V> {
+    fn extend<I: IntoIterator<Item = (A, B)>>(&mut self, entries: I) {
+        for (key, value) in entries {
+            self.insert(key.borrow().clone(), value.borrow().clone());
+        }
+    }
+}
+
+impl<K: GroupedKey<V>, V: Clone, A: Borrow<K>, B: Borrow<V>> FromIterator<(A, B)> for GroupedMap<K, V> {
+    fn from_iter<I: IntoIterator<Item = (A, B)>>(entries: I) -> Self {
+        let mut map = GroupedMap::default();
+        map.extend(entries);
+        map
+    }
+}
+
+macro_rules! grouped_by_field {
+    ($($key:ty => $definition:ty, $field:ident: $group:ty;)*) => {$(
+        impl GroupedKey<Arc<$definition>> for $key {
+            type Group = $group;
+
+            fn group(&self, definition: &Arc<$definition>) -> $group {
+                definition.$field
+            }
+        }
+    )*};
+}
+
+grouped_by_field! {
+    SchemaId => SchemaDef, database: DatabaseId;
+    TableId => TableDef, schema: SchemaId;
+    TableId => ViewDef, schema: SchemaId;
+    TableId => SequenceDef, schema: SchemaId;
+    TypeId => TypeDef, schema: SchemaId;
+    FunctionId => FunctionDef, schema: SchemaId;
+    (TableId, String) => TriggerDef, table: TableId;
+}
+
+/// A column belongs to its relation, and any other object to itself.
+impl<V> GroupedKey<V> for RightsTarget {
+    type Group = RightsTarget;
+
+    fn group(&self, _: &V) -> RightsTarget {
+        if let RightsTarget::Column(id, _) = self { RightsTarget::Relation(*id) } else { *self }
+    }
+}
+
+/// Comments on databases and roles, which all databases see, are in the group `None`.
+impl<V> GroupedKey<V> for CommentTarget {
+    type Group = Option<RightsTarget>;
+
+    fn group(&self, _: &V) -> Option<RightsTarget> {
+        match self {
+            CommentTarget::Schema(id) => Some(RightsTarget::Schema(*id)),
+            CommentTarget::Function(id) => Some(RightsTarget::Function(*id)),
+            CommentTarget::Type(id) | CommentTarget::Attribute(id, _) | CommentTarget::DomainCheck(id, _) => Some(RightsTarget::Type(*id)),
+            other => other.relation().map(RightsTarget::Relation),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_index_follows_entries_that_move_and_go() {
+        let schema =
+            |id, database| (SchemaId(id), Arc::new(SchemaDef { id: SchemaId(id), name: String::new(), database: DatabaseId(database) }));
+        let mut map: GroupedMap<SchemaId, Arc<SchemaDef>> = [schema(1, 7), schema(2, 8), schema(3, 7), schema(4, 8)].into_iter().collect();
+        let before = map.clone();
+        map.extend([schema(1, 8)]);
+        map.retain(|id, _| id.0 != 2);
+        let ids =
+            |map: &GroupedMap<SchemaId, Arc<SchemaDef>>, database| map.of(DatabaseId(database)).map(|(id, _)| id.0).collect::<Vec<_>>();
+        assert_eq!([ids(&map, 7), ids(&map, 8), ids(&before, 7)], [vec![3], vec![1, 4], vec![1, 3]]);
+        assert_eq!(map.only([DatabaseId(8)].into_iter()).keys().collect::<Vec<_>>(), [&SchemaId(1), &SchemaId(4)]);
+    }
+}

@@ -1,0 +1,237 @@
+//! Iceberg's REST catalog on the HTTP port, read-only: `/iceberg/DATABASE/v1/…`. A namespace is a schema.
+//!
+//! A client logs in by the rules of the Postgres port, and gets the tables that `quire_iceberg` shows to its role.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::{ConnectInfo, FromRequestParts, Path, Query, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get, post};
+use axum::{Json, RequestPartsExt, Router};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quire_pg::{Access, Browser, Failure, Server, TOKEN_LIFETIME, Visitor};
+use quire_sql::Engine;
+use quire_types::{FIRST_ROLE, TableId};
+use serde_json::{Value, json};
+
+use crate::console::{is_local, is_same_origin, status_of, text};
+use crate::http::Client;
+
+const ENDPOINTS: [&str; 6] = [
+    "GET /v1/{prefix}/namespaces",
+    "GET /v1/{prefix}/namespaces/{namespace}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+];
+const TABLES: &str = "SELECT schemaname, tablename, relid, state, left_out FROM quire_iceberg ORDER BY 1, 2";
+
+#[derive(Clone)]
+struct Catalog {
+    server: Server,
+    engine: Arc<Engine>,
+    access: Arc<Access>,
+}
+
+/// A request that has not shown a login yet.
+struct Request {
+    catalog: Catalog,
+    browser: Browser,
+    headers: HeaderMap,
+    /// `database`, and perhaps `namespace` and `table`.
+    path: HashMap<String, String>,
+}
+
+/// A row of [`TABLES`].
+struct Listed {
+    schema: String,
+    name: String,
+    id: TableId,
+    is_left_out: bool,
+    why: String,
+}
+
+/// A status, the name of Iceberg's exception, and a message.
+struct Refusal(StatusCode, &'static str, String);
+
+/// The routes below `/iceberg`.
+pub(crate) fn routes(server: Server, engine: Arc<Engine>, access: Arc<Access>) -> Router {
+    let read_only = || async { Refusal(StatusCode::FORBIDDEN, "ForbiddenException", "this catalog is read-only".into()) };
+    let no_database = || async { bad_request("the catalog of a database is at /iceberg/DATABASE") };
+    Router::new()
+        .route("/iceberg/{database}/v1/oauth/tokens", post(token))
+        .route("/iceberg/{database}/v1/config", get(config))
+        .route("/iceberg/{database}/v1/namespaces", get(namespaces))
+        .route("/iceberg/{database}/v1/namespaces/{namespace}", get(namespace))
+        .route("/iceberg/{database}/v1/namespaces/{namespace}/tables", get(tables))
+        .route("/iceberg/{database}/v1/namespaces/{namespace}/tables/{table}", get(table))
+        .route("/iceberg/v1/config", any(no_database))
+        .route("/iceberg/v1/oauth/tokens", any(no_database))
+        .method_not_allowed_fallback(read_only)
+        .with_state(Catalog { server, engine, access })
+}
+
+/// OAuth's client credentials: the role is the client's id, and its password the secret.
+async fn token(request: Request, body: Bytes) -> Response {
+    let mut form: HashMap<String, String> = url::form_urlencoded::parse(&body).into_owned().collect();
+    let refused =
+        |status, error, description: String| (status, Json(json!({ "error": error, "error_description": description }))).into_response();
+    if form.get("grant_type").is_none_or(|grant| grant != "client_credentials") {
+        return refused(StatusCode::BAD_REQUEST, "unsupported_grant_type", "the grant_type must be client_credentials".into());
+    }
+    let (user, password) =
+        request.basic().unwrap_or_else(|| (form.remove("client_id").unwrap_or_default(), form.remove("client_secret").unwrap_or_default()));
+    match request.with_password(user, password).await {
+        Ok(visitor) => {
+            let (token, seconds, issued) = (visitor.token(), TOKEN_LIFETIME.as_secs(), "urn:ietf:params:oauth:token-type:access_token");
+            Json(json!({ "access_token": token, "token_type": "bearer", "expires_in": seconds, "issued_token_type": issued }))
+                .into_response()
+        }
+        Err(Refusal(status, _, message)) => refused(status, "invalid_client", message),
+    }
+}
+
+async fn config(request: Request, Query(query): Query<HashMap<String, String>>) -> Result<Json<Value>, Refusal> {
+    let (setting, database) = (request.rows("SHOW quire.iceberg").await?, &request.path["database"]);
+    if query.get("warehouse").is_some_and(|warehouse| !warehouse.is_empty() && warehouse != database) {
+        return Err(bad_request(format!("this catalog's warehouse is \"{database}\"")));
+    }
+    if setting.concat() != [Some("on".to_string())] {
+        return Err(bad_request(format!("database \"{database}\" is not published: ALTER DATABASE ... SET quire.iceberg = on")));
+    }
+    Ok(Json(json!({ "defaults": {}, "overrides": {}, "endpoints": ENDPOINTS })))
+}
+
+async fn namespaces(request: Request, Query(query): Query<HashMap<String, String>>) -> Result<Json<Value>, Refusal> {
+    let is_top = query.get("parent").is_none_or(String::is_empty);
+    let schemas: BTreeSet<[String; 1]> = request.listed().await?.into_iter().filter(|_| is_top).map(|table| [table.schema]).collect();
+    Ok(Json(json!({ "namespaces": schemas })))
+}
+
+async fn namespace(method: Method, request: Request) -> Result<Response, Refusal> {
+    request.of_namespace().await?;
+    Ok(found(&method, json!({ "namespace": [request.path["namespace"]], "properties": {} })))
+}
+
+async fn tables(request: Request) -> Result<Json<Value>, Refusal> {
+    let tables = request.of_namespace().await?.into_iter().filter(|table| !table.is_left_out);
+    let identifiers: Value = tables.map(|table| json!({ "namespace": [table.schema], "name": table.name })).collect();
+    Ok(Json(json!({ "identifiers": identifiers })))
+}
+
+async fn table(method: Method, State(catalog): State<Catalog>, request: Request) -> Result<Response, Refusal> {
+    let (schema, name) = (&request.path["namespace"], &request.path["table"]);
+    let missing = |why: String| Refusal(StatusCode::NOT_FOUND, "NoSuchTableException", why);
+    let table = request.listed().await?.into_iter().find(|table| table.schema == *schema && table.name == *name);
+    let table = table.ok_or_else(|| missing(format!("table {schema}.{name} does not exist, or this role may not read it")))?;
+    if table.is_left_out {
+        return Err(missing(format!("{schema}.{name}: left out is {}", table.why)));
+    }
+    let unavailable = |why: String| Refusal(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", why);
+    let published = catalog.engine.publication(table.id).await.map_err(Failure::from)?.filter(|published| !published.location.is_empty());
+    let published = published.ok_or_else(|| unavailable(format!("table {schema}.{name} is not published yet")))?;
+    let metadata: Value = serde_json::from_str(&published.metadata).map_err(|error| unavailable(error.to_string()))?;
+    Ok(found(&method, json!({ "metadata-location": published.location, "metadata": metadata, "config": {} })))
+}
+
+fn found(method: &Method, body: Value) -> Response {
+    if method == Method::HEAD { StatusCode::NO_CONTENT.into_response() } else { Json(body).into_response() }
+}
+
+fn bad_request(why: impl ToString) -> Refusal {
+    Refusal(StatusCode::BAD_REQUEST, "BadRequestException", why.to_string())
+}
+
+fn unauthorized(why: &str) -> Refusal {
+    Refusal(StatusCode::UNAUTHORIZED, "NotAuthorizedException", why.into())
+}
+
+impl FromRequestParts<Catalog> for Request {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, catalog: &Catalog) -> Result<Request, Refusal> {
+        let ConnectInfo(Client(browser)) = parts.extract().await.map_err(bad_request)?;
+        let Path(path) = parts.extract().await.map_err(bad_request)?;
+        if catalog.access.https().is_some() && !browser.is_encrypted && !browser.from.ip().to_canonical().is_loopback() {
+            return Err(unauthorized("this node has a certificate: use https://"));
+        }
+        if !is_same_origin(&parts.headers) {
+            return Err(unauthorized("the catalog answers no page of another site"));
+        }
+        Ok(Request { catalog: catalog.clone(), browser, headers: parts.headers.clone(), path })
+    }
+}
+
+impl Request {
+    fn authorization(&self, scheme: &str) -> Option<&str> {
+        let (given, value) = text(&self.headers, "authorization")?.split_once(' ')?;
+        given.eq_ignore_ascii_case(scheme).then_some(value)
+    }
+
+    fn basic(&self) -> Option<(String, String)> {
+        let pair = String::from_utf8(BASE64_STANDARD.decode(self.authorization("basic")?).ok()?).ok()?;
+        pair.split_once(':').map(|(user, password)| (user.into(), password.into()))
+    }
+
+    async fn with_password(&self, user: String, password: String) -> Result<Visitor, Refusal> {
+        let login = [user, password, self.path["database"].clone()];
+        Ok(self.catalog.server.log_in(self.browser, login, is_local(self.browser, &self.headers)).await?)
+    }
+
+    async fn visitor(&self) -> Result<Visitor, Refusal> {
+        let (Catalog { server, engine, access }, is_local) = (&self.catalog, is_local(self.browser, &self.headers));
+        match (self.authorization("bearer"), self.basic()) {
+            (Some(token), _) => Ok(server.log_in_again(self.browser, token, self.path["database"].clone(), is_local).await?),
+            (_, Some((user, password))) => self.with_password(user, password).await,
+            _ if is_local && crate::compute::access::is_open(access, engine).await => {
+                self.with_password(FIRST_ROLE.1.into(), String::new()).await
+            }
+            _ => Err(unauthorized("log in with a role and its password, as OAuth's client credentials or by Basic authentication")),
+        }
+    }
+
+    async fn rows(&self, sql: &str) -> Result<Vec<Vec<Option<String>>>, Refusal> {
+        let mut outcome = self.catalog.server.run(&self.visitor().await?, self.browser, sql, None).await?;
+        Ok(outcome.error.map_or_else(|| Ok(outcome.results.pop().unwrap_or_default().rows), Err)?)
+    }
+
+    async fn listed(&self) -> Result<Vec<Listed>, Refusal> {
+        let listed = |row: Vec<Option<String>>| {
+            let [schema, name, id, state, why] = <[Option<String>; 5]>::try_from(row).ok()?.map(Option::unwrap_or_default);
+            Some(Listed { schema, name, id: TableId(id.parse().ok()?), is_left_out: state == "left out", why })
+        };
+        Ok(self.rows(TABLES).await?.into_iter().filter_map(listed).collect())
+    }
+
+    async fn of_namespace(&self) -> Result<Vec<Listed>, Refusal> {
+        let (mut tables, schema) = (self.listed().await?, &self.path["namespace"]);
+        tables.retain(|table| table.schema == *schema);
+        let missing = || Refusal(StatusCode::NOT_FOUND, "NoSuchNamespaceException", format!("this role may read no table in {schema}"));
+        Some(tables).filter(|tables| !tables.is_empty()).ok_or_else(missing)
+    }
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Refusal {
+        let status = status_of(&failure.code);
+        let exception = match status {
+            StatusCode::UNAUTHORIZED => "NotAuthorizedException",
+            StatusCode::FORBIDDEN => "ForbiddenException",
+            StatusCode::BAD_REQUEST => "BadRequestException",
+            _ => "ServiceUnavailableException",
+        };
+        Refusal(status, exception, failure.message)
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let Refusal(status, exception, message) = self;
+        (status, Json(json!({ "error": { "message": message, "type": exception, "code": status.as_u16() } }))).into_response()
+    }
+}
