@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -70,7 +70,7 @@ package: setup release packages ## build a tarball and a .deb that need no Rust
 
 # --- check ----------------------------------------------------------------------------------------------------------
 
-test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice elastic-slice distributed-slice console tests ## all checks: what CI runs
+test: setup-tests fmt python javascript chart deny build warnings packages applications-slice isolation-slice contention-slice elastic-slice distributed-slice migrate-slice console tests ## all checks: what CI runs
 
 check: test ## the same
 
@@ -134,6 +134,19 @@ distributed-sql: setup-tests release ## the SQL tests, and random statements for
 	@cargo test $(BUILD) --test slt -- --nocapture
 	@$(MAKE) random-queries SECONDS=$(or $(SECONDS),240)
 
+branches: setup-tests release ## a branch of TPC-H (SCALE=1) is quick, small and dumps as its source, with the scripts SQL= too; 200 branches; Django's parallel tests; ONLY='tpch many' chooses parts
+	@scripts/elastic.sh $(BIN) branches --packages $(CACHE)/clients
+
+lake: setup release ## PyIceberg, Polars and DuckDB read published tables and COPY's files, and get what Quire gives; ONLY='types tpch' chooses parts, SCALE=0.1
+	@scripts/lake.sh $(BIN)
+
+migrate: setup-tests release ## quire migrate from PostgreSQL, under pgbench and kills; ONLY='kinds kills' chooses parts, SCALE=10 and RATE=500 their sizes
+	@scripts/elastic.sh $(BIN) migrate
+
+# Of what was built last.
+migrate-slice:
+	@$(TIMED) migrate scripts/elastic.sh $(BIN) migrate --only kinds kills --scale 1 --kills 5 --rate 100 --pause 0.5
+
 sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 or 1..500; unless set, new ones for SECONDS=60
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
 		cargo test $(BUILD) --test simulation no_seed_finds_anything -- --nocapture
@@ -182,7 +195,7 @@ kubernetes: setup-tests release ## the Helm chart on a real cluster of one node:
 console: setup-tests ## the console of the program that was built last, in headless Chromium
 	@$(TIMED) console scripts/test-console.sh $(BIN)
 
-fuzz: release ## broken input for each parser: SECONDS=400 or CASES= for each of TARGETS= (all); SEED= is the first case's
+fuzz: setup-tests release ## broken input for each parser: SECONDS=400 or CASES= for each of TARGETS= (all); SEED= is the first case's
 	@cd tests && PYTHONPATH=../benches PYTHONDONTWRITEBYTECODE=1 python3 -m fuzz --quire $(BIN) --out $(CURDIR)/reports/fuzz \
 		--seconds $(or $(SECONDS),400) --seed $(or $(SEED),1) $(if $(CASES),--cases $(CASES)) $(TARGETS)
 
@@ -224,6 +237,9 @@ bench-steady: setup-tests release ## MINUTES=30 of updates: are memory and disk 
 
 bench-documents: setup-tests release ## a filter and a sum over keys of ROWS=10000000 JSON documents, in turn on Quire, PostgreSQL with indexes and DuckDB
 	@scripts/bench.sh $(BIN) documents
+
+bench-load: setup release ## `quire load` of TPC-H's lineitem (SCALE=1) from Parquet, in turn with DuckDB
+	@scripts/bench.sh $(BIN) load
 
 bench-floors: setup release ## where the costliest queries of TPC-H (SCALE=1) spend their time, and their floor: bytes over memory's rate; URL= for a running server
 	@scripts/bench.sh $(BIN) floors

@@ -15,12 +15,14 @@ from clients.servers import SCRATCH, Failed, Quire, running
 from cluster import Unfit  # benches/cluster.py
 
 from .calls import CALL_TARGETS
+from .load import LOAD_TARGETS
+from .migrate import MIGRATE_TARGETS
 from .samples import TABLES
 from .standalone import STANDALONE_TARGETS
 from .targets import TARGETS, Case
 from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 
-WITH_OWN_PROCESSES = STANDALONE_TARGETS | CALL_TARGETS
+WITH_OWN_PROCESSES = STANDALONE_TARGETS | CALL_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
 NAMES = [*TARGETS, *WITH_OWN_PROCESSES]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20

@@ -292,6 +292,32 @@ def console_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) ->
         yield run
 
 
+@contextmanager
+def iceberg_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    """Paths, tokens and logins of the Iceberg catalog."""
+    with proxied_cluster(quire, work, log) as port:
+        Connection(port, ANSWER_SECONDS_MAX).run(f"{TABLES} ALTER DATABASE quire SET quire.iceberg = on")
+
+        def call(method: bytes, path: bytes, authorization: bytes, body: bytes) -> bytes:
+            head = b"%s /iceberg/%s HTTP/1.0\r\nHost: localhost\r\nAuthorization: %s\r\nContent-Length: %d\r\n\r\n"
+            with socket.create_connection((HOST, port + 5), timeout=ANSWER_SECONDS_MAX) as connection:
+                connection.sendall(head % (method, path, authorization, len(body)) + body)
+                return connection.makefile("rb").read()
+
+        login = [b"POST", b"quire/v1/oauth/tokens", b"", b"grant_type=client_credentials&client_id=quire&client_secret=a%20b"]
+        token = json.loads(call(*login).partition(b"\r\n\r\n")[2])["access_token"].encode()
+        config = [b"GET", b"quire/v1/config?warehouse=quire", b"Basic cXVpcmU6YQ==", b""]
+        calls = [login, config, [b"GET", b"quire/v1/namespaces/public/tables/a", b"Bearer " + token, b""]]
+
+        def run(rng: random.Random) -> tuple[bytes, str | None]:
+            parts, at = list(rng.choice(calls)), rng.randint(1, 3)
+            parts[at] = mutated(parts[at], [other[at] for other in calls], rng).replace(b"\n", b"")[:4000]
+            answer = call(*parts)
+            return b" ".join(parts), repr(answer) if answer[9:12] in (b"", b"500") else None
+
+        yield run
+
+
 STANDALONE_TARGETS: dict[str, Target] = {
     "client-certificates": client_certificates,
     "unencrypted-calls": unencrypted_calls,
@@ -299,4 +325,5 @@ STANDALONE_TARGETS: dict[str, Target] = {
     "proxied-messages": proxied_messages,
     "peer-sessions": peer_sessions,
     "console-calls": console_calls,
+    "iceberg-calls": iceberg_calls,
 }

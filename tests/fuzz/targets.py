@@ -118,13 +118,13 @@ def messages(connect: Connect) -> Case:
     return run
 
 
-def copy(options: str, sample: bytes) -> Callable[[Connect], Case]:
-    """Rows that are accepted are written and read again: they must stay the same."""
+def copy(options: str, given: bytes | None = None) -> Callable[[Connect], Case]:
+    """Rows that are accepted are written and read again: they must stay the same. The sample is given, or the server writes it."""
 
     def target(connect: Connect) -> Case:
         session = Session(connect)
 
-        def into(connection: Connection, data: bytes) -> Answer:
+        def into(connection: Connection, data: bytes, options: str = options) -> Answer:
             connection.run("BEGIN")
             begun = connection.run(f"COPY {COPIED} FROM STDIN ({options})")
             if not begun.is_copying:
@@ -132,8 +132,16 @@ def copy(options: str, sample: bytes) -> Callable[[Connect], Case]:
             connection.send(message(b"d", data) + message(b"c"))
             return connection.answer()
 
+        into(session.get(), COPY_TEXT, "FORMAT text")
+        sample = given or bytes(session.get().run(f"COPY {COPIED} TO STDOUT ({options})").copied)
+        session.get().run("ROLLBACK")
+
         def run(rng: random.Random) -> tuple[bytes, str | None]:
             data = mutated(sample, [sample], rng)
+            if sample.startswith(b"PAR1") and rng.random() < 0.8:
+                # Any change of the length would move all that the footer points at.
+                at, new = rng.randrange(len(sample) - 8), rng.choice([rng.randbytes(1), rng.randbytes(3), b"\xfc\xff\xff\xff\x07"])
+                data = sample[:at] + new + sample[at + len(new) :]
             connection = session.get()
             answer = into(connection, data)
             wrong = internal(answer)
@@ -246,6 +254,8 @@ TARGETS: dict[str, Callable[[Connect], Case]] = {
     "copy-text": copy("FORMAT text", COPY_TEXT),
     "copy-csv": copy("FORMAT csv, HEADER", COPY_CSV),
     "copy-binary": copy("FORMAT binary", COPY_BINARY),
+    "copy-json": copy("FORMAT json"),
+    "copy-parquet": copy("FORMAT parquet"),
     "dates": value(DATES),
     "numbers": value(NUMBERS),
     "arrays": value(ARRAYS),

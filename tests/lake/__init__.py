@@ -1,0 +1,1 @@
+"""Other engines read Quire's tables and files, and get what Quire gives."""
