@@ -40,6 +40,7 @@ async fn a_bad_update_is_found_in_the_history_and_mended_from_a_clone() -> Resul
         ("CREATE TABLE x CLONE orders", "42P01"),
         ("CREATE TABLE x CLONE old AS OF 'lsn 1'", "42P01"),
         ("CREATE TABLE x CLONE old AS OF 'soon'", "22023"),
+        ("CREATE DATABASE x TEMPLATE quire AS OF '2020-01-01'", "72000"),
         ("BEGIN; CREATE TABLE x CLONE old", "25001"),
     ] {
         assert_eq!(sqlstate(&client, sql).await?, code, "{sql}");

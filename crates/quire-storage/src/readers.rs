@@ -113,6 +113,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_publisher_holds_objects_and_no_rows() {
+        let readers = Readers::new(Duration::from_secs(100));
+        readers.hold(PUBLISHER, "iceberg", Lsn(7));
+        assert!(readers.need_objects(Lsn(8), Duration::ZERO) && !readers.need(Lsn(8), Duration::ZERO));
+    }
+
+    #[test]
     fn what_left_is_needed_by_older_snapshots_only() {
         let readers = Readers::new(Duration::from_secs(100));
         let left = readers.listening_since;

@@ -185,7 +185,8 @@ impl Request {
 
     async fn visitor(&self) -> Result<Visitor, Refusal> {
         let (Catalog { server, engine, access }, is_local) = (&self.catalog, is_local(self.browser, &self.headers));
-        match (self.authorization("bearer"), self.basic()) {
+        // PyIceberg sends that word when it has no credentials.
+        match (self.authorization("bearer").filter(|token| *token != "None"), self.basic()) {
             (Some(token), _) => Ok(server.log_in_again(self.browser, token, self.path["database"].clone(), is_local).await?),
             (_, Some((user, password))) => self.with_password(user, password).await,
             _ if is_local && crate::compute::access::is_open(access, engine).await => {

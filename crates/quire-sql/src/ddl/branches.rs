@@ -29,7 +29,11 @@ impl StatementContext {
         if !reads_history(&now.catalog.access, self.cell.session_role(&now.catalog.access)?) {
             return Err(history_denied());
         }
-        Ok((now, self.engine.client.past(point).await.map_err(client_error)?))
+        let then = self.engine.client.past(point).await.map_err(client_error)?;
+        if then.lsn.0 == 0 {
+            return Err(SqlError::new("72000", format!("snapshot too old: \"{text}\" is before the first commit")));
+        }
+        Ok((now, then))
     }
 
     /// The database to copy; `None` for an empty one, which everybody may have.

@@ -42,7 +42,10 @@ impl StatementContext {
         // The name means the table that has it now, unless that one is newer than the point.
         let source = match present.and_then(|table| then.tables.get(&table.id).cloned()) {
             Some(table) => table,
-            None => Resolver { catalog: &then, search_path: &path }.table(&clone.source)?,
+            None => Resolver { catalog: &then, search_path: &path }.table(&clone.source).map_err(|error| match &clone.as_of {
+                Some(_) => error.with_detail(format!("AS OF names LSN {}.", all.lsn)),
+                None => error,
+            })?,
         };
         if now.schemas.contains_key(&source.schema) {
             self.require(RightsTarget::Schema(source.schema), Rights::USAGE, transaction)?;

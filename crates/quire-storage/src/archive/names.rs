@@ -160,6 +160,22 @@ fn checkpoint_part(name: &str) -> Option<(Lsn, &str)> {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn changes_are_listed_from_the_checkpoint_before() -> Result<(), ObjectError> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (names, objects) = (Names::of("abc"), Objects::open(&format!("file://{}", dir.path().display()))?);
+        let changes = [(1, 9), (10, 15), (16, 25), (26, 45), (46, 50)].map(|(first, last)| names.changes(Lsn(first), Lsn(last), Term(1)));
+        for key in changes.into_iter().chain([10, 20, 30, 40].map(|lsn| done(&names.checkpoint(Lsn(lsn), 0)))) {
+            objects.put_if_absent(&key, "x".into()).await?;
+        }
+        // One object reaches over the last two checkpoints.
+        for (after, first) in [(10, 1), (20, 10), (30, 26), (40, 1)] {
+            let listing = names.with_changes(&objects, names.checkpoints(&objects).await?, Lsn(after)).await?;
+            assert_eq!((listing.first_change(), listing.checkpoints.len()), (Some(Lsn(first)), 4), "after {after}");
+        }
+        Ok(())
+    }
+
     #[test]
     fn keys_say_what_they_are() {
         let names = Names::of("abc");

@@ -62,6 +62,11 @@ fn scalars(values: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
         }
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => {
             let bytes = strict(values, &DataType::BinaryView)?;
+            // Polars writes a UUID as plain bytes.
+            let each = || bytes.as_binary_view().iter();
+            if to == SqlType::Uuid && each().flatten().all(|bytes| bytes.len() == UUID_BYTES as usize) {
+                return Ok(Arc::new(each().map(|bytes| bytes.map(uuid)).collect::<StringViewArray>()));
+            }
             // Older writers do not mark texts.
             if to == SqlType::Bytea { Ok(bytes) } else { scalars(&strict(&bytes, &DataType::Utf8View)?, to) }
         }
