@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::args::LoadArgs;
 use super::copy_text::{Conversion, Family};
 use super::dates::DateOrder;
-use super::inference::{Profile, Readings};
+use super::inference::{Profile, Readings, Spellings};
 use super::numbers::DecimalMark;
 use super::value::{COLUMNS_MAX, Class};
 
@@ -106,8 +106,8 @@ impl Columns {
 
 /// The readings that some columns prove, and that the ambiguous ones follow.
 struct Common {
-    mark: Option<usize>,
-    order: Option<usize>,
+    mark: Option<(usize, Spellings)>,
+    order: Option<(usize, Spellings)>,
 }
 
 impl Column {

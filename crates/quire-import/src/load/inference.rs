@@ -23,22 +23,34 @@ pub(super) struct Readings<const N: usize> {
     refuted_by: [Option<String>; N],
     /// The first value that two readings read differently.
     ambiguous: Option<String>,
+    /// The spellings of such values, and of those that tell the first two readings apart.
+    doubted: Spellings,
+    proven: Spellings,
 }
+
+/// A bit for each separator of dates: `01/31/2024` says nothing about `01.02.2024`.
+pub(super) type Spellings = u8;
 
 impl<const N: usize> Default for Readings<N> {
     fn default() -> Self {
-        Readings { refuted_by: [const { None }; N], ambiguous: None }
+        Readings { refuted_by: [const { None }; N], ambiguous: None, doubted: 0, proven: 0 }
     }
 }
 
 impl<const N: usize> Readings<N> {
     /// Returns whether any reading gave a value.
-    fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], example: &impl Fn() -> String) -> bool {
+    fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], spelling: Spellings, example: &impl Fn() -> String) -> bool {
         let Some(first) = values.iter().flatten().next() else { return false };
+        if values[..2].iter().any(Option::is_none) {
+            self.proven |= spelling;
+        }
         for (value, refuted_by) in values.iter().zip(&mut self.refuted_by) {
             match value {
                 None => refuted_by.get_or_insert_with(example),
-                Some(value) if value != first => self.ambiguous.get_or_insert_with(example),
+                Some(value) if value != first => {
+                    self.doubted |= spelling;
+                    self.ambiguous.get_or_insert_with(example)
+                }
                 Some(_) => continue,
             };
         }
@@ -50,13 +62,14 @@ impl<const N: usize> Readings<N> {
     }
 
     /// The reading of the columns that allow only one, if they agree.
-    pub(super) fn common<'a>(columns: impl Iterator<Item = &'a Self>) -> Option<usize> {
-        let mut proven = columns.map(Self::possible).filter(|possible| possible.len() == 1).flatten();
-        proven.next().filter(|first| proven.all(|other| other == *first))
+    pub(super) fn common<'a>(columns: impl Iterator<Item = &'a Self>) -> Option<(usize, Spellings)> {
+        let mut proven = columns.filter_map(|column| if let [only] = column.possible()[..] { Some((only, column.proven)) } else { None });
+        let first = proven.next()?;
+        proven.try_fold(first, |(reading, all), (other, spellings)| (reading == other).then_some((reading, all | spellings)))
     }
 
     /// The index of the reading: the one that `option` gave, the only one that the values allow, or that of the other columns.
-    pub(super) fn choose(&self, given: Option<usize>, common: Option<usize>, option: &str, names: [&str; N]) -> Result<usize> {
+    pub(super) fn choose(&self, given: Option<usize>, common: Option<(usize, Spellings)>, option: &str, names: [&str; N]) -> Result<usize> {
         if let Some(given) = given {
             let Some(example) = &self.refuted_by[given] else { return Ok(given) };
             bail!("{example} does not fit {option} {}", names[given]);
@@ -67,8 +80,13 @@ impl<const N: usize> Readings<N> {
                 let examples: BTreeSet<&str> = self.refuted_by.iter().flatten().map(String::as_str).collect();
                 bail!("{} follow different conventions: correct them, or load the column as text", Vec::from_iter(examples).join(" and "))
             }
-            ([only], ..) | ([only, ..], None, _) => Ok(*only),
-            (_, _, Some(common)) if possible.contains(&common) => Ok(common),
+            ([first, ..], None, _) => Ok(*first),
+            ([only], ..) if self.doubted & !self.proven == 0 => Ok(*only),
+            (_, _, Some((common, proven))) if possible.contains(&common) && self.doubted & !proven == 0 => Ok(common),
+            ([only], ..) => bail!(
+                "the dates have several spellings, and only some show their order: give {option} {} if it holds for all",
+                names[*only]
+            ),
             (_, Some(example), _) => {
                 let options: Vec<String> = possible.iter().map(|reading| format!("{option} {}", names[*reading])).collect();
                 bail!("{example} is ambiguous: give {}", options.join(" or "))
@@ -98,10 +116,12 @@ impl Digits {
         let needed = number.fraction.trim_end_matches('0').len().saturating_add_signed(-isize::from(number.exponent.unwrap_or(0)));
         self.needed_scale = self.needed_scale.max(needed);
         self.has_float |= number.exponent.is_some() || !number.is_finite;
-        // A double holds whole numbers of 15 digits, is printed with up to 17 after leading zeros, and ends near 1e308.
-        let digits = if whole <= 1 { number.fraction.trim_start_matches('0').len() } else { whole + scale };
-        self.exceeds_float |=
-            whole > 15 || digits > 17 || scale > 24 || number.exponent.is_some_and(|exponent| exponent.unsigned_abs() > 280);
+        // A double holds whole numbers of 15 digits, and ends near 1e308.
+        self.exceeds_float = self.exceeds_float
+            || whole > 15
+            || whole + scale > 15 && !number.fits_double()
+            || scale > 24
+            || number.exponent.is_some_and(|exponent| exponent.unsigned_abs() > 280);
         self.exceeds_bigint |= whole > 18 && text.parse::<i64>().is_err();
     }
 
@@ -185,12 +205,13 @@ impl Profile {
                 digits.observe(number, text);
             }
         }
-        self.marks.observe(&numbers, example)
+        self.marks.observe(&numbers, 1, example)
     }
 
     fn observe_date(&mut self, text: &str, example: &impl Fn() -> String) -> bool {
         let Some(timestamp) = Timestamp::parse(text) else { return false };
-        if !self.orders.observe(&DateOrder::ALL.map(|order| timestamp.date(order)), example) {
+        let spelling = 1 << text.chars().find_map(|c| "/.-".find(c)).unwrap_or(3);
+        if !self.orders.observe(&DateOrder::ALL.map(|order| timestamp.date(order)), spelling, example) {
             return false;
         }
         self.has_time |= timestamp.time.is_some();

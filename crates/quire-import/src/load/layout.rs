@@ -150,8 +150,8 @@ impl Sample {
 
     /// The index of the header among the records, if there is a header.
     fn header(&self, args: &LoadArgs, table: &[String]) -> Result<Option<usize>> {
-        if args.header == Some(Header::No) {
-            return Ok(None);
+        if let Some(header) = &args.header {
+            return Ok((*header == Header::Yes).then_some(0));
         }
         let candidates = if args.skip.is_some() { &self.records[..1] } else { &self.records[..] };
         let is_title =
@@ -161,8 +161,13 @@ impl Sample {
         let names_columns = |record: &Record| record.trimmed().all(|field| table.contains(&snake_case(field)));
         let typed = self.typed_columns();
         let found = names_columns(&candidates[top]).then_some(top).or_else(|| self.header_by_types(candidates, &typed));
-        if found.is_some() || args.header == Some(Header::Yes) {
-            return Ok(found.or(Some(top)));
+        let last = self.records.last().context("the file is empty")?;
+        let agree = |(a, b): (&str, &str)| is_missing(a) || is_missing(b) || Class::of(a) == Class::of(b);
+        let is_like_last = |record: &Record| record.trimmed().any(is_typed) && record.trimmed().zip(last.trimmed()).all(agree);
+        if let Some(at) = found {
+            let Some(row) = self.records[..at].iter().find(|record| !is_title(record) && is_like_last(record)) else { return Ok(found) };
+            let (line, text, header) = (row.line, row.excerpt(), self.records[at].line);
+            bail!("line {line} ({text}) looks like a row, but line {header} like the header: give --skip or --header");
         }
         let first = &self.records[top];
         let has_header_word =
@@ -175,16 +180,18 @@ impl Sample {
         }
         // A header such as `region,2023,2024` has the types of its rows.
         let years = first.trimmed().filter(|field| matches!(field.parse(), Ok(1900..=2100))).count();
-        let last = self.records.last().context("the file is empty")?;
-        let agree = |(a, b)| is_missing(a) || is_missing(b) || Class::of(a) == Class::of(b);
-        let is_row = first.trimmed().any(is_typed) && first.trimmed().zip(last.trimmed()).all(agree) && !has_header_word && years < 2;
+
+        let is_row = is_like_last(first) && !has_header_word && years < 2;
         let (line, text, fields) = (self.records[0].line, self.records[0].excerpt(), self.records[0].width());
         ensure!(
             self.fits(&self.records[0]),
             "line {line} ({text}) has {fields} fields, but most lines have {}: correct the file, or give --skip or --separator",
             self.width
         );
-        ensure!(is_row && top == 0, "line {line} ({text}) could be a header or a row: give --header yes or --header no");
+        ensure!(
+            is_row && top == 0,
+            "line {line} ({text}) could be a header or a row: give --header yes or --header no, and --skip for titles"
+        );
         Ok(None)
     }
 

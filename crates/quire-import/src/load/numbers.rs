@@ -26,6 +26,17 @@ pub(super) struct Number<'a> {
 }
 
 impl<'a> Number<'a> {
+    /// Whether the nearest double has the same digits.
+    pub(super) fn fits_double(&self) -> bool {
+        let whole = self.whole.replace(|c: char| !c.is_ascii_digit(), "");
+        let written = format!("{whole}{}", self.fraction);
+        let digits = written.trim_matches('0');
+        let double = format!("0{whole}.{}e{}", self.fraction, self.exponent.unwrap_or(0)).parse::<f64>();
+        digits.len() <= 15
+            || digits.len() <= 19
+                && double.is_ok_and(|double| format!("{double:.*e}", digits.len() - 1).replace('.', "").starts_with(digits))
+    }
+
     pub(super) fn parse(text: &'a str, mark: DecimalMark) -> Option<Number<'a>> {
         let negated =
             text.strip_prefix(['-', '−']).or_else(|| text.strip_suffix('-')).or_else(|| text.strip_prefix('(')?.strip_suffix(')'));

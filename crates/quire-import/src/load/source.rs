@@ -90,7 +90,8 @@ pub(super) fn find(arguments: &[String], progress: &Progress) -> Result<Vec<Sour
     }
     let mut names = HashSet::new();
     for source in &mut sources {
-        ensure!(names.insert(source.name.clone()), "{} is named twice", source.name);
+        let name = if let Place::Disk(path) = &source.place { path.canonicalize()? } else { source.name.clone().into() };
+        ensure!(names.insert(name), "{} is named twice, perhaps through a link", source.name);
         // Parquet is read from its end, which a compressed stream does not allow.
         if source.is_parquet().with_context(|| source.name.clone())? && !head(source.stored()?)?.starts_with(b"PAR1") {
             *source = spool.add_all(source.name.clone(), source.open(&Progress::hidden())?)?;

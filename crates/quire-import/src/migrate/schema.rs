@@ -19,16 +19,22 @@ use super::state::{self, Progress};
 use crate::connect::quoted;
 
 /// The roles that the database names, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
+/// Of the two lists of groups, the first lacks the memberships that the options of PostgreSQL 16 restrict.
 const ROLES: &str = "
     WITH RECURSIVE used (oid) AS (
         SELECT 10::oid
         UNION SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
             WHERE datname = current_database() AND refclassid = 'pg_authid'::regclass
-        UNION SELECT member FROM pg_auth_members JOIN used ON used.oid = roleid)
+        UNION SELECT member FROM pg_auth_members JOIN used ON used.oid = roleid),
+    memberships AS (
+        SELECT member, pg_get_userbyid(roleid) AS name, (to_jsonb(m) ->> 'set_option')::bool IS NOT FALSE AS can_set,
+            (to_jsonb(m) ->> 'inherit_option')::bool IS NOT FALSE AS inherits
+        FROM pg_auth_members m WHERE roleid IN (TABLE used))
     SELECT rolname,
         concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN rolbypassrls THEN 'BYPASSRLS' END,
             CASE WHEN NOT rolinherit THEN 'NOINHERIT' END),
-        ARRAY(SELECT pg_get_userbyid(roleid) FROM pg_auth_members WHERE member = r.oid AND roleid IN (TABLE used))
+        ARRAY(SELECT name FROM memberships WHERE member = r.oid AND can_set AND (inherits OR NOT rolinherit)),
+        ARRAY(SELECT name FROM memberships WHERE member = r.oid)
     FROM pg_roles r WHERE oid IN (TABLE used) AND rolname !~ '^pg_' ORDER BY 1";
 
 /// With `--check` the transaction is rolled back in any case.
@@ -94,6 +100,11 @@ async fn create_roles(source: &Source, target: &Session, findings: &mut Findings
         if !existing.contains(&name) {
             attempt(target, &format!("CREATE ROLE {} NOLOGIN {attributes}", quoted(&name)), findings).await?;
             grants.extend(groups.iter().map(|group| format!("GRANT {} TO {}", quoted(group), quoted(&name))));
+            for group in row.try_get::<_, Vec<String>>(3)?.iter().filter(|group| !groups.contains(group)) {
+                findings.notes.push(format!(
+                    "role {name} does not become a member of {group}, because Quire has no membership without INHERIT or SET"
+                ));
+            }
             created.push(name);
         }
     }
