@@ -76,8 +76,6 @@ def tpch(args: argparse.Namespace) -> str:
     """A branch is quick, small, equal to its source, and apart from its source."""
     with serving(args) as quire, connect(quire) as source:
         harness.tool(args.quire, "tpch", "load", "--url", quire.url, "--scale", args.scale)
-        for file in args.sql:
-            output_of("psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", file, quire.url)
         quire.wait_sealed(600)
         before = bytes_below(args.work / "quire/objects")
         times = [milliseconds(source, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(ROUNDS)]
@@ -92,6 +90,15 @@ def tpch(args: argparse.Namespace) -> str:
     said += f", and added {growth:.4%} to {before >> 20} MiB; the dumps are equal"
     require(max(times) <= BRANCH_MS_MAX and growth < GROWTH_MAX, said)
     return said
+
+
+def scripts(args: argparse.Namespace) -> str:
+    """A database that scripts have made dumps as its branch does."""
+    with serving(args) as quire:
+        files = [f"--file={file}" for file in args.sql]
+        output_of("psql", "-X", "-v", "ON_ERROR_STOP=1", *files, "-c", "CREATE DATABASE branch TEMPLATE quire", quire.url)
+        require(dump(quire, "quire") == dump(quire, "branch"), "the dumps differ")
+    return "the dumps are equal"
 
 
 def costs(quire: Dev, database: str) -> tuple[float, float]:
@@ -145,5 +152,5 @@ if __name__ == "__main__":
     parser = parts.parser("branches", __doc__)
     parser.add_argument("--packages", type=pathlib.Path, required=True, help="where Django is installed")
     harness.option(parser, "scale", 1.0, type=float, help="of TPC-H")
-    harness.option(parser, "sql", [], nargs="+", help="scripts that add to the source, such as those of Pagila")
-    parts.run(parser, tpch, many, django)
+    harness.option(parser, "sql", ["tests/golden/released/3242435/make.sql"], nargs="+", help="scripts, such as Pagila's")
+    parts.run(parser, tpch, scripts, many, django)
