@@ -79,6 +79,7 @@ def tpch(args: argparse.Namespace) -> str:
         quire.wait_sealed(600)
         before = bytes_below(args.work / "quire/objects")
         times = [milliseconds(source, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(ROUNDS)]
+        print(f"branched in {[round(one) for one in times]} ms; comparing the dumps", flush=True)
         require(dump(quire, "quire") == dump(quire, "branch_0"), "the dumps differ")
         growth = bytes_below(args.work / "quire/objects") / before - 1
         with connect(quire, "branch_0") as branch:

@@ -467,7 +467,7 @@ async fn a_copy_that_cannot_begin_says_why() -> Result<()> {
             ("COPY begun (id, nothing) FROM STDIN", "42703"),
             ("COPY begun (id, id) FROM STDIN", "42701"),
             ("COPY seen FROM STDIN", "42809"),
-            ("COPY begun FROM STDIN (FORMAT parquet)", "22023"),
+            ("COPY begun FROM STDIN (FORMAT avro)", "22023"),
             ("COPY begun FROM STDIN (FORMAT csv, DELIMITER '\"')", "22023"),
             ("COPY begun FROM STDIN (FORMAT binary, DELIMITER ',')", "42601"),
             ("COPY begun FROM STDIN (QUOTE '''')", "0A000"),

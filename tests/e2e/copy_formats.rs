@@ -36,6 +36,18 @@ async fn values_of_all_types_come_back() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_wide_parquet_file_fills_its_segment() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let columns: Vec<String> = (0..32).map(|at| format!("n AS n{at}, repeat('x', 20) AS t{at}")).collect();
+    let rows = format!("SELECT {} FROM generate_series(1, 40000) n", columns.join(", "));
+    client.batch_execute(&format!("CREATE TABLE wide AS {rows} LIMIT 0")).await?;
+    load(&client, "wide", "parquet", &written(&client, &rows, "parquet").await?).await?;
+    assert_eq!(lines(&client, "SELECT segments FROM quire_tables").await?, ["1"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn columns_go_by_name_and_bad_data_loads_nothing() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;

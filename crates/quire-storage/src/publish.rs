@@ -16,7 +16,7 @@ use quire_types::{Catalog, DatabaseId, LogTime, Lsn, Publication, TableId, View}
 
 use crate::KeepOptions;
 use crate::pages::PageStore;
-use crate::readers::PUBLISHER;
+use crate::readers::{PUBLISHER, PUBLISHER_NAME};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
@@ -160,7 +160,7 @@ impl Publisher {
     }
 
     fn hold(&self) {
-        self.held.lock().iter().for_each(|lsn| self.retired.readers.hold(PUBLISHER, "iceberg", *lsn));
+        self.held.lock().iter().for_each(|lsn| self.retired.readers.hold(PUBLISHER, PUBLISHER_NAME, *lsn));
     }
 
     async fn look(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) {

@@ -17,6 +17,7 @@ const FREE_SHARE: u64 = 8;
 
 /// The id of the Iceberg publisher, which needs old objects and no old delta rows. The ids of other readers are random.
 pub(crate) const PUBLISHER: u128 = 0;
+pub(crate) const PUBLISHER_NAME: &str = "iceberg";
 
 /// Which snapshots they are.
 pub(crate) struct Readers {

@@ -11,6 +11,7 @@ use quire_types::Lsn;
 use crate::archive::ArchiveError;
 use crate::archive::timelines;
 use crate::archive::upload::Archived;
+use crate::readers::{PUBLISHER_NAME, Reader};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
@@ -48,7 +49,9 @@ impl Holds {
 
     /// For how long the oldest one has lasted, but for that of the settings.
     pub(crate) fn oldest(&self) -> Duration {
-        let since = self.retired.readers.all().into_iter().map(|reader| reader.since).min();
+        // The publisher of an idle database stays at the newest LSN, and keeps nothing.
+        let is_idle = |reader: &Reader| reader.name == PUBLISHER_NAME && reader.oldest >= self.replica.view().lsn;
+        let since = self.retired.readers.all().into_iter().filter(|reader| !is_idle(reader)).map(|reader| reader.since).min();
         since.map_or(Duration::ZERO, |since| clock::wall().saturating_sub(since)).max(self.archived.progress().lag)
     }
 

@@ -4,8 +4,9 @@ use std::fs::File;
 use std::io::Write;
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
-use arrow::compute::take;
-use quire_types::ColumnDef;
+use arrow::compute::{take, take_record_batch};
+use arrow::error::ArrowError;
+use quire_types::{ColumnDef, compact};
 
 use crate::SqlError;
 use crate::dml::copy_format::decode::{Decoded, unknown_column};
@@ -74,8 +75,13 @@ impl ParquetDecoder {
             columns,
             &RecordBatchOptions::new().with_row_count(Some(batch.num_rows())),
         );
-        batch.map(Some).map_err(|error| rows.in_file(invalid(error)))
+        batch.and_then(|batch| with_own_buffers(&batch)).map(Some).map_err(|error| rows.in_file(invalid(error)))
     }
+}
+
+/// The child's columns arrive in one buffer. Each would count with all of it, and segments would end after few rows.
+fn with_own_buffers(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    compact(&take_record_batch(batch, &UInt32Array::from_iter_values(0..batch.num_rows() as u32))?)
 }
 
 /// The file's one column of this name, or else of this name in another case.
