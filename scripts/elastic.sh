@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# elastic.sh QUIRE elastic|elastic.demo [FLAGS]: runs a program of tests/elastic with the driver that it needs. `--help` lists its flags.
+# elastic.sh QUIRE PROGRAM [FLAGS]: runs a program of tests/, such as elastic or migrate, with the driver that it needs. `--help` lists its flags.
 set -euo pipefail
 
-quire=$(realpath "${1:?usage: elastic.sh QUIRE elastic|elastic.demo [FLAGS]}")
+quire=$(realpath "${1:?usage: elastic.sh QUIRE PROGRAM [FLAGS]}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 venv=${XDG_CACHE_HOME:-$HOME/.cache}/quire/contention-venv
