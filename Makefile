@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-tpcds bench-clicks bench-results bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-pgbench bench-versions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -217,6 +217,15 @@ bench: setup release ## TPC-H beside DuckDB and DataFusion on the same files, th
 bench-tpch: setup-tests release ## TPC-H (SCALE=1) in turn on Quire, DuckDB, DataFusion and PostgreSQL; options and how to read it: docs/benchmarks/README.md
 	@scripts/bench.sh $(BIN) tpch
 
+bench-tpcds: setup release ## TPC-DS (SCALE=1) in turn on Quire and DuckDB; QUERIES=4,11 runs some, URL= on a loaded server: docs/benchmarks/analytics.md
+	@scripts/bench.sh $(BIN) tpcds
+
+bench-clicks: setup release ## the same with ClickBench's queries over ROWS=10000000 generated rows
+	@scripts/bench.sh $(BIN) clicks
+
+bench-results: setup-tests release ## ROWS=2000000 to a client by SELECT and by COPY, in turn with PostgreSQL
+	@scripts/bench.sh $(BIN) large_results
+
 bench-cold: setup release ## TPC-H (SCALE=1) with empty caches and an object store behind a slow proxy
 	@scripts/bench.sh $(BIN) cold
 
@@ -238,7 +247,7 @@ bench-steady: setup-tests release ## MINUTES=30 of updates: are memory and disk 
 bench-documents: setup-tests release ## a filter and a sum over keys of ROWS=10000000 JSON documents, in turn on Quire, PostgreSQL with indexes and DuckDB
 	@scripts/bench.sh $(BIN) documents
 
-bench-load: setup release ## `quire load` of TPC-H's lineitem (SCALE=1) from Parquet, in turn with DuckDB
+bench-load: setup release ## all of TPC-H (SCALE=1) by COPY from CSV and from Parquet, and lineitem by `quire load`, in turn with DuckDB
 	@scripts/bench.sh $(BIN) load
 
 bench-floors: setup release ## where the costliest queries of TPC-H (SCALE=1) spend their time, and their floor: bytes over memory's rate; URL= for a running server
@@ -247,9 +256,10 @@ bench-floors: setup release ## where the costliest queries of TPC-H (SCALE=1) sp
 bench-scaling: setup-tests release ## TPC-H (SCALE=2) on 1, 2 and 4 compute nodes with equal shares of the processors, and what pushdown saves; ONLY='speed memory pushdown pgbench'; needs root
 	@scripts/bench.sh $(BIN) scaling
 
+bench-tpch-tests: export PATH := $(CACHE)/bench-venv/bin:$(PATH)
 bench-tpch-tests: ## tests of the parts of these measurements, and of benches/layers.py, in two seconds
 	@cd benches && PYTHONDONTWRITEBYTECODE=1 python3 -m unittest -b test_layers
-	@for part in tpch cold delta floors statements links steady; do PYTHONDONTWRITEBYTECODE=1 python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done
+	@for part in tpch analytics cold delta floors statements links steady; do PYTHONDONTWRITEBYTECODE=1 python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done
 
 bench-commits: setup release ## only commits
 	@scripts/bench.sh $(BIN) quick --only commits

@@ -5,6 +5,7 @@ Options are flags, or variables of the environment: `make bench-cold MB_PER_SECO
 
 import argparse
 import contextlib
+import json
 import os
 import pathlib
 import shutil
@@ -12,10 +13,12 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from cluster import Unfit
+from machine import machine
 
 T = TypeVar("T")
 
@@ -42,8 +45,34 @@ def parser(name: str, description: str | None, out: str = "reports/bench") -> ar
 def tpch_options(made: argparse.ArgumentParser) -> None:
     """Of the measurements that run the 22 queries."""
     option(made, "scale", 1.0, type=float, help="scale factor; 1 is about 1 GB of text")
+    timing_options(made)
+
+
+def timing_options(made: argparse.ArgumentParser) -> None:
     option(made, "repeats", 5, type=int, help="timed runs of each query, after a first one")
     option(made, "timeout", 600.0, type=float, help="seconds after which a query has failed")
+
+
+def queries_option(made: argparse.ArgumentParser, known: range) -> None:
+    def numbers(text: str) -> list[int]:
+        chosen = {int(word) for word in text.replace(",", " ").split()}
+        if not chosen or not chosen.issubset(known):
+            raise argparse.ArgumentTypeError(f"there are the queries {known[0]} to {known[-1]}")
+        return sorted(chosen)
+
+    option(made, "queries", known, type=numbers, metavar="4,11", help="only these")
+
+
+def conditions(name: str, args: argparse.Namespace) -> dict[str, Any]:
+    """What a report begins with."""
+    where = machine() | {"processors": os.cpu_count()}
+    return {"bench": f"benches/{name}", "at_unix_seconds": int(time.time()), "machine": where, "threads": args.threads}
+
+
+def save(record: dict[str, Any], out: pathlib.Path, stem: str) -> pathlib.Path:
+    path = out / f"{stem}.json"
+    path.write_text(json.dumps(record, indent=1) + "\n")
+    return path
 
 
 def bind(threads: int) -> None:

@@ -1,42 +1,98 @@
-"""`quire load` of TPC-H's lineitem from a Parquet file, in turn with DuckDB loading that file into a file of its own."""
+"""TPC-H into Quire, in turn with DuckDB loading the same files into a file of its own.
+
+All tables by COPY, from CSV and from Parquet, with primary keys in Quire and none in DuckDB; and `quire load` of lineitem into a new table.
+"""
 
 import argparse
-import statistics
+import contextlib
+import pathlib
 import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
 
-import duckdb
 import harness
 import psycopg
 from cluster import Dev, Unfit, running
+from pairs import in_turn
+from tpch import schema
+from tpch.engines import DuckDbFile, Settings
+from tpch.load import REST_SECONDS_MAX
+from tpch.systems import Failed, Quire
 
-CHECK = "SELECT count(*), sum(l_extendedprice), max(l_shipdate), sum(length(l_comment)) FROM {}"
+
+def checksums(table: str) -> str:
+    """A query for the number of rows and a sum of each column."""
+
+    def summed(column: str) -> str:
+        name, kind = column.lower().split()[:2]
+        if "char" in kind or kind == "text":
+            return f"sum(length(rtrim({name})))"
+        return f"sum({name} - DATE '1970-01-01')" if kind == "date" else f"sum({name})"
+
+    return f"SELECT count(*), {', '.join(map(summed, schema.columns(table)))} FROM {table}"
 
 
-def measured(args: argparse.Namespace) -> str:
+@dataclass
+class Loads:
+    args: argparse.Namespace
+    quire: Quire
+    duckdb: DuckDbFile
+
+    def compared(self, what: str, tables: Sequence[str], ours: Callable[[], float], theirs: Callable[[], float]) -> dict[str, Any]:
+        sums = set()
+
+        def anew(system: Quire | DuckDbFile, load: Callable[[], float]) -> float:
+            for table in schema.TABLES:
+                system.connection.execute(f"DROP TABLE IF EXISTS {table}")
+            # Neither pays for what is left to do of an earlier load.
+            self.duckdb.finish_load()
+            self.quire.rest(REST_SECONDS_MAX)
+            seconds = load()
+            sums.add(tuple(system.run(checksums(table))[1][0] for table in tables))
+            if len(sums) > 1:
+                raise Unfit(f"{what}: the loaded tables differ: {sums}")
+            return seconds
+
+        return in_turn(what, self.duckdb.version(), self.args.repeats, lambda: anew(self.quire, ours), lambda: anew(self.duckdb, theirs))
+
+    def all_tables(self, form: str) -> dict[str, Any]:
+        what = f"all tables, COPY from {form}"
+        return self.compared(what, schema.TABLES, lambda: self.quire.copy_all(keys_first=True, form=form), lambda: self.duckdb.copy_all(form))
+
+    def lineitem(self) -> dict[str, Any]:
+        file = self.duckdb.settings.parquet("lineitem")
+        return self.compared(
+            "lineitem, quire load from parquet",
+            ["lineitem"],
+            lambda: timed(harness.tool, self.args.quire, "load", file, "--url", self.quire.url),
+            lambda: timed(self.duckdb.connection.execute, f"CREATE TABLE lineitem AS FROM '{file}'; CHECKPOINT"),
+        )
+
+
+def timed(work: Callable[..., object], *arguments: object) -> float:
+    started = time.perf_counter()
+    work(*arguments)
+    return time.perf_counter() - started
+
+
+def measured(args: argparse.Namespace) -> pathlib.Path:
     harness.bind(args.threads)
-    copied, file, rounds = args.work / "copied.parquet", args.work / "lineitem.parquet", []
-    with running(quire := Dev(args.quire, args.work / "quire", args.logs / "quire.log")):
-        quire.start()
-        harness.tool(args.quire, "tpch", "load", "--url", quire.url, "--scale", args.scale)
-        with psycopg.connect(quire.url, autocommit=True) as ours, duckdb.connect(args.work / "duckdb.db") as theirs:
-            with ours.cursor().copy("COPY lineitem TO STDOUT (FORMAT parquet)") as copy, copied.open("wb") as out:
-                out.writelines(copy)
-            theirs.execute(f"SET threads = {args.threads}; COPY (FROM '{copied}') TO '{file}'")
-            for table in (f"loaded_{n}" for n in range(args.repeats)):
-                began = time.perf_counter()
-                theirs.execute(f"CREATE TABLE {table} AS FROM '{file}'; CHECKPOINT")
-                between = time.perf_counter()
-                harness.tool(args.quire, "load", file, "--table", table, "--url", quire.url)
-                rounds.append((time.perf_counter() - between, between - began))
-                if ours.execute(CHECK.format(table)).fetchall() != theirs.execute(CHECK.format(table)).fetchall():
-                    raise Unfit("the loaded tables differ")
-                ours.execute(f"DROP TABLE {table}")
-    seconds, peer = map(statistics.median, zip(*rounds, strict=True))
-    return f"Quire {seconds:.2f} s, DuckDB {duckdb.__version__} {peer:.2f} s: {seconds / peer:.2f} of its time"
+    files = args.work / "files"
+    harness.tool(args.quire, "tpch", "generate", "--scale", f"{args.scale:g}", "--out", files)
+    duckdb = DuckDbFile(Settings("duckdb-file", args.threads, files, files))
+    with contextlib.closing(duckdb.connection), running(server := Dev(args.quire, args.work / "quire", args.logs / "quire.log")):
+        # This writes the Parquet files.
+        duckdb.load()
+        server.start()
+        with contextlib.closing(Quire(server.url, files, {"quire": server.process.pid}, seconds_max=0)) as quire:
+            loads = Loads(args, quire, duckdb)
+            cases = [loads.lineitem(), loads.all_tables("csv"), loads.all_tables("parquet")]
+    return harness.save(harness.conditions("load", args) | {"scale": args.scale, "cases": cases}, args.out, f"load-sf{args.scale:g}")
 
 
 if __name__ == "__main__":
     parser = harness.parser("load", __doc__)
-    harness.option(parser, "scale", 1.0, type=float, help="scale factor; 1 is 6 million rows")
+    harness.option(parser, "scale", 1.0, type=float, help="scale factor; 1 is about 1 GB of text")
     harness.option(parser, "repeats", 3, type=int, help="loads by each; the median counts")
-    print(harness.conduct("load", parser.parse_args(), measured, psycopg.Error))
+    print(f"report: {harness.conduct('load', parser.parse_args(), measured, Failed, psycopg.Error)}")

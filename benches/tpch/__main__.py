@@ -6,19 +6,13 @@ All systems keep their data while others run: when memory is short, name fewer, 
 
 import argparse
 import contextlib
-import json
-import os
 import pathlib
 import sys
-import time
 from typing import Any
 
 import harness  # benches/harness.py
-import postgres  # benches/postgres.py
-from cluster import Cluster  # benches/cluster.py
-from machine import machine  # benches/machine.py
 
-from . import load, markdown, memory, metrics, page, params, texts
+from . import load, markdown, memory, metrics, page, params, servers, texts
 from .compare import reference
 from .measure import Lane, measure
 from .summary import complete
@@ -39,6 +33,7 @@ def measured_names(text: str) -> list[str]:
 def arguments() -> argparse.Namespace:
     parser, option = harness.parser("tpch", __doc__), harness.option
     harness.tpch_options(parser)
+    harness.queries_option(parser, texts.NUMBERS)
     option(parser, "systems", ",".join(DEFAULT), type=names, help="some of these, and duckdb-file")
     option(parser, "pg-repeats", 1, type=int, help="timed runs for PostgreSQL")
     option(parser, "params", None, type=int, metavar="SEED", help="other substitution parameters than the validation ones")
@@ -47,51 +42,22 @@ def arguments() -> argparse.Namespace:
     option(parser, "metrics", "", type=measured_names, help="servers whose power and throughput are measured in the end; 1 is Quire")
     option(parser, "streams", None, type=int, help="query streams of the throughput test; the specification's by default")
     option(parser, "csv", None, type=pathlib.Path, metavar="DIR", help="the files of `quire tpch generate`, if they are there already")
-    option(parser, "object-store", "", metavar="URL", help="Quire's, instead of a directory")
+    servers.quire_options(parser)
     args = parser.parse_args()
     if args.quire is None and ("quire" in args.systems or args.csv is None or args.metrics):
         parser.error("without the program there must be --csv, and neither quire in --systems nor --metrics")
+    if args.url and ("quire" not in args.systems or "quire" in args.metrics):
+        parser.error("--url needs quire in --systems, and not in --metrics, which would change its data")
     return args
-
-
-def start_quire(args: argparse.Namespace) -> Cluster:
-    work = args.work / "quire"
-    work.mkdir()
-    cluster = Cluster(args.quire, work, args.logs, args.object_store or f"file://{work / 'objects'}")
-    cluster.start()
-    return cluster
-
-
-def start_postgres(args: argparse.Namespace) -> postgres.Postgres:
-    """As for analytics: a quarter of the memory is its cache, its workers and the leader are as many processes as the others have threads."""
-    megabytes, workers = machine()["memory_bytes"] >> 20, args.threads - 1
-    settings = {
-        "shared_buffers": f"{megabytes // 4}MB",
-        "effective_cache_size": f"{megabytes // 2}MB",
-        "work_mem": "256MB",
-        "maintenance_work_mem": "1GB",
-        "max_wal_size": "8GB",
-        "random_page_cost": 1.1,
-        "max_parallel_workers_per_gather": workers,
-        "max_parallel_workers": workers,
-        "max_parallel_maintenance_workers": workers,
-    }
-    server = postgres.Postgres(args.work, args.logs, settings=settings)
-    server.start()
-    return server
 
 
 def start_servers(args: argparse.Namespace, stack: contextlib.ExitStack) -> tuple[dict[str, str], dict[str, memory.Pids]]:
     """URLs, and the processes whose memory counts."""
     urls, processes = {}, {}
     if "quire" in args.systems:
-        cluster = start_quire(args)
-        stack.callback(cluster.stop)
-        urls["quire"], processes["quire"] = cluster.url, cluster.pids
+        urls["quire"], processes["quire"] = servers.given_or_started_quire(args, stack)
     if "postgres" in args.systems:
-        server = start_postgres(args)
-        stack.callback(server.stop)
-        urls["postgres"], processes["postgres"] = server.url, {"postgres": server.process.pid}
+        urls["postgres"], processes["postgres"] = servers.start_postgres(args, stack)
     return urls, processes
 
 
@@ -111,14 +77,9 @@ def lanes(systems: list[System], args: argparse.Namespace) -> list[Lane]:
     return result
 
 
-def run_record(lane: Lane) -> dict[str, Any]:
-    return {"repeats": lane.repeats, "queries": [result.record() for result in lane.results.values()]}
-
-
 def system_record(system: System, loaded: Load, all_lanes: list[Lane], peak: dict[str, object]) -> dict[str, Any]:
-    head = {"name": system.name, "title": system.title, "version": system.version(), "settings": system.settings()}
-    runs = {lane.kind: run_record(lane) for lane in all_lanes if lane.system is system}
-    return head | {"load": load.record(loaded), "peak": peak} | runs
+    runs = {lane.kind: lane.record() for lane in all_lanes if lane.system is system}
+    return system.record() | {"load": load.record(loaded), "peak": peak} | runs
 
 
 def measure_metrics(args: argparse.Namespace, opts: load.Options, systems: list[System]) -> dict[str, Any]:
@@ -127,8 +88,8 @@ def measure_metrics(args: argparse.Namespace, opts: load.Options, systems: list[
     for system in systems:
         if system.name in args.metrics and isinstance(system, Server):
             more = [load.system(system.name, opts) for _ in range(streams - 1)]
-            servers = [system, *(one for one in more if isinstance(one, Server))]
-            result[system.name] = metrics.metrics(servers, args.quire, args.scale, args.params or 0)
+            sessions = [system, *(one for one in more if isinstance(one, Server))]
+            result[system.name] = metrics.metrics(sessions, args.quire, args.scale, args.params or 0)
             for one in more:
                 one.close()
     return result
@@ -139,26 +100,22 @@ def measured(args: argparse.Namespace) -> dict[str, Any]:
     if args.csv is None:
         args.csv = args.work / "csv"
         harness.tool(args.quire, "tpch", "generate", "--scale", f"{args.scale:g}", "--out", args.csv)
-    with contextlib.ExitStack() as servers:
+    with contextlib.ExitStack() as stack:
         files = args.work / "files"
         files.mkdir()
-        return compared(args, load.Options(args.systems, args.csv, files, args.threads, args.timeout, *start_servers(args, servers)))
+        return compared(args, load.Options(args.systems, args.csv, files, args.threads, args.timeout, *start_servers(args, stack)))
 
 
 def compared(args: argparse.Namespace, opts: load.Options) -> dict[str, Any]:
-    systems, loads, file_load = load.load_all(opts)
+    systems, loads, file_load = load.load_all(opts, loaded=["quire"] if args.url else [])
     for system in systems:
         system.reset_peak()
     all_lanes = lanes(systems, args)
     references = {n: reference(n, args.scale) if args.params is None else None for n in texts.NUMBERS}
-    measure(all_lanes, texts.NUMBERS, references)
+    measure(all_lanes, args.queries, references)
     peaks = {system.name: system.peak() for system in systems}
-    record = {
-        "bench": "benches/tpch",
-        "at_unix_seconds": int(time.time()),
-        "machine": machine() | {"processors": os.cpu_count()},
+    record = harness.conditions("tpch", args) | {
         "scale": args.scale,
-        "threads": args.threads,
         "params": args.params,
         "shuffle": args.shuffle,
         "systems": [system_record(s, loads[s.name], all_lanes, peaks[s.name]) for s in systems],
@@ -177,7 +134,7 @@ def save(record: dict[str, Any], out: pathlib.Path) -> str:
     seed = "" if record["params"] is None else f"-params{record['params']}"
     stem = f"tpch-sf{record['scale']:g}{seed}"
     out.mkdir(parents=True, exist_ok=True)
-    (out / f"{stem}.json").write_text(json.dumps(record, indent=1) + "\n")
+    harness.save(record, out, stem)
     (out / f"{stem}.md").write_text(markdown.report(record))
     (out / f"{stem}.html").write_text(page.report(record))
     return stem
@@ -187,6 +144,7 @@ def main() -> int:
     args = arguments()
     record = harness.conduct("tpch", args, measured, Failed)
     stem = save(record, args.out)
+    print(markdown.medians(record))
     print(markdown.bars(record))
     print(f"report: {args.out / stem}.html, .md, .json")
     runs = [one[kind] for one in record["systems"] for kind in ("run", "shuffled") if kind in one]

@@ -21,8 +21,8 @@ from .compare import Row, canonical
 class Settings:
     engine: str
     threads: int
-    # CSV files; the database file and the Parquet files are made beside each other in `work`
-    csv: pathlib.Path
+    # the files to load; the database file and the Parquet files are made beside each other in `work`
+    source: pathlib.Path
     work: pathlib.Path
 
     @property
@@ -82,13 +82,20 @@ class DuckDb(Engine):
         return f"DuckDB {self.module.__version__}"
 
     def load(self) -> dict[str, float]:
+        return {"copy": self.copy_all()}
+
+    def copy(self, table: str, form: str) -> None:
+        options = "HEADER" if form == "csv" else f"FORMAT {form}"
+        # fetching is what completes a statement
+        self.connection.execute(f"COPY {table} FROM '{self.settings.source / table}.{form}' ({options})").fetchall()
+
+    def copy_all(self, form: str = "csv") -> float:
         started = time.perf_counter()
         for table in schema.TABLES:
             self.connection.execute(schema.create(table)).fetchall()
-            # fetching is what completes a statement
-            self.connection.execute(f"COPY {table} FROM '{self.settings.csv / table}.csv' (HEADER)").fetchall()
+            self.copy(table, form)
         self.finish_load()
-        return {"copy": time.perf_counter() - started}
+        return time.perf_counter() - started
 
     def finish_load(self) -> None:
         pass
@@ -157,7 +164,7 @@ ENGINES: dict[str, type[Engine]] = {
 }
 
 
-def serve(pipe: Connection, settings: Settings) -> None:
+def serve(pipe: Connection, kind: type[Engine], settings: Settings) -> None:
     """Answers (method, arguments) with (True, result) or (False, what went wrong), until the other end closes."""
     engine: Engine | None = None
     while True:
@@ -167,7 +174,7 @@ def serve(pipe: Connection, settings: Settings) -> None:
             # the process ends at once: a query that nobody waits for any more does not hold it up
             os._exit(0)
         try:
-            engine = engine or ENGINES[settings.engine](settings)
+            engine = engine or kind(settings)
             pipe.send((True, getattr(engine, method)(*arguments)))
         except Exception as error:
             pipe.send((False, "".join(traceback.format_exception_only(error)).strip()))

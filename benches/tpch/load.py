@@ -54,13 +54,16 @@ def load_files(options: Options) -> Load:
     return load
 
 
-def load_all(options: Options) -> tuple[list[System], dict[str, Load], Load | None]:
-    """The systems in the report's order, their loads, and DuckDB's load into its file."""
-    file_load = load_files(options) if needs_files(options.names) else None
+def load_all(options: Options, loaded: list[str]) -> tuple[list[System], dict[str, Load], Load | None]:
+    """The systems in the report's order, their loads, and DuckDB's load into its file. Those in `loaded` have the data already."""
+    file_load = load_files(options) if needs_files([name for name in options.names if name not in loaded]) else None
     systems, loads = [], {}
     for name in in_order(options.names):
         one = system(name, options)
         systems.append(one)
+        if name in loaded:
+            loads[name] = Load()
+            continue
         # the file is there already
         loads[name] = file_load if name == "duckdb-file" and file_load else one.load()
         print(f"load: {one.title}: {shown(loads[name])}", file=sys.stderr, flush=True)

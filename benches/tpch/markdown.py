@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from .summary import Record
+from .summary import SHORT_MS, Record
 
 GIB = 1 << 30
 NOT_TPC = (
@@ -61,6 +61,11 @@ def bars(record: Record) -> str:
     return table(["Bar", "measured", "bound", ""], bar_rows(record))
 
 
+def worst(ratios: Record) -> str:
+    n = ratios["worst_query"]
+    return "–" if n is None else f"{ratios['queries'][n]:.2f} (Q{n})"
+
+
 def medians(record: Record) -> str:
     systems, of = record["systems"], record["ratios_of"]
     peers = [one for one in systems if one["name"] != of]
@@ -75,6 +80,7 @@ def medians(record: Record) -> str:
     means = [ms(system["run"]["geomean_ms"]) for system in systems]
     rows.append(["Sum", *sums, *(number(ratio["sum"], 2) for ratio in of_peers)])
     rows.append(["Geometric mean", *means, *(number(ratio["geomean"], 2) for ratio in of_peers)])
+    rows.append([f"Worst above {SHORT_MS} ms", *("–" for _ in systems), *map(worst, of_peers)])
     return table(head, rows)
 
 

@@ -1,4 +1,4 @@
-"""The 22 queries on all systems in turn: query by query, and within a query round by round, so that what disturbs the machine
+"""Queries on all systems in turn: query by query, and within a query round by round, so that what disturbs the machine
 disturbs all alike. The first round is each system's first run of the query; the others count.
 """
 
@@ -9,6 +9,9 @@ from dataclasses import asdict, dataclass, field
 
 from .compare import Row, difference, difference_from_reference
 from .systems import Failed, Lost, System
+
+# By lane, the rows of each run of one query.
+Answers = dict[str, list[list[Row]]]
 
 
 @dataclass
@@ -23,6 +26,9 @@ class Lane:
     kind: str = "run"
     results: dict[int, "Result"] = field(default_factory=dict)
     lost: bool = False
+
+    def record(self) -> dict[str, object]:
+        return {"repeats": self.repeats, "queries": [result.record() for result in self.results.values()]}
 
 
 @dataclass
@@ -47,7 +53,7 @@ class Result:
         self.answer, self.problem = answer, problem
 
 
-def run_once(lane: Lane, number: int, first_rows: dict[str, list[Row]]) -> None:
+def run_once(lane: Lane, number: int, answers: Answers) -> None:
     """One run of one query; a failure ends the query for this lane."""
     result = lane.results[number]
     try:
@@ -58,15 +64,22 @@ def run_once(lane: Lane, number: int, first_rows: dict[str, list[Row]]) -> None:
         return
     if result.first_ms is None:
         result.first_ms, result.rows = elapsed_ms, len(rows)
-        first_rows[lane.name] = rows
-        return
-    result.times_ms.append(elapsed_ms)
-    if problem := difference(number, rows, first_rows[lane.name]):
-        result.spoil("wrong", f"not the same answer as the first time: {problem}")
+    else:
+        result.times_ms.append(elapsed_ms)
+    answers.setdefault(lane.name, []).append(rows)
 
 
-def judge(lanes: list[Lane], number: int, first_rows: dict[str, list[Row]], reference: list[str] | None) -> None:
+def judge_repeats(result: Result, runs: list[list[Row]]) -> None:
+    for rows in runs[1:]:
+        if not result.bad and (problem := difference(result.query, rows, runs[0])):
+            result.spoil("wrong", f"not the same answer as the first time: {problem}")
+
+
+def judge(lanes: list[Lane], number: int, answers: Answers, reference: list[str] | None) -> None:
     """By the repository's answer; where it has none, by that of the first lane that has one."""
+    for lane in lanes:
+        judge_repeats(lane.results[number], answers.get(lane.name, []))
+    first_rows = {name: runs[0] for name, runs in answers.items()}
     witness = next((lane for lane in lanes if lane.name in first_rows and not lane.results[number].bad), None)
     for lane in lanes:
         result = lane.results[number]
@@ -91,8 +104,9 @@ def rotated(lanes: list[Lane], by: int) -> list[Lane]:
     return lanes[by:] + lanes[:by]
 
 
-def measure_query(lanes: list[Lane], number: int, reference: list[str] | None) -> None:
-    first_rows: dict[str, list[Row]] = {}
+def take_turns(lanes: list[Lane], number: int) -> Answers:
+    """Leaves the times in the lanes. The answers are yet to be judged."""
+    answers: Answers = {}
     for lane in lanes:
         lane.results[number] = Result(number)
         if lane.lost:
@@ -101,12 +115,16 @@ def measure_query(lanes: list[Lane], number: int, reference: list[str] | None) -
         # nobody is always the one who comes after the slowest
         for lane in rotated(lanes, number + turn):
             if turn <= lane.repeats and not lane.results[number].bad:
-                run_once(lane, number, first_rows)
-    judge(lanes, number, first_rows, reference)
+                run_once(lane, number, answers)
     for lane in lanes:
         result = lane.results[number]
         if result.times_ms and result.answer != "failed":
             result.median_ms = statistics.median(result.times_ms)
+    return answers
+
+
+def measure_query(lanes: list[Lane], number: int, reference: list[str] | None) -> None:
+    judge(lanes, number, take_turns(lanes, number), reference)
 
 
 def line(lanes: list[Lane], number: int) -> str:
@@ -120,10 +138,14 @@ def line(lanes: list[Lane], number: int) -> str:
     return f"Q{number:<2} ms: " + ", ".join(map(shown, lanes))
 
 
+def say(lanes: list[Lane], number: int) -> None:
+    print(line(lanes, number), file=sys.stderr, flush=True)
+    for lane in lanes:
+        if problem := lane.results[number].problem:
+            print(f"    {lane.name}: {problem}", file=sys.stderr)
+
+
 def measure(lanes: list[Lane], numbers: Iterable[int], references: dict[int, list[str] | None]) -> None:
     for number in numbers:
         measure_query(lanes, number, references.get(number))
-        print(line(lanes, number), file=sys.stderr, flush=True)
-        for lane in lanes:
-            if problem := lane.results[number].problem:
-                print(f"    {lane.name}: {problem}", file=sys.stderr)
+        say(lanes, number)

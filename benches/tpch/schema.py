@@ -1,4 +1,4 @@
-"""The eight tables as crates/quire-bench/src/schema.rs declares them, and how a CSV file of one gets through COPY."""
+"""The eight tables as crates/quire-bench/src/schema.rs declares them, and how a file of one gets through COPY."""
 
 import pathlib
 import re
@@ -42,8 +42,9 @@ def create(table: str, *constraints: str) -> str:
 
 
 def rows_of_file(path: pathlib.Path) -> Iterator[bytes]:
-    """The file in pieces, without the line that names the columns."""
+    """The file in pieces; a CSV file without the line that names the columns."""
     with path.open("rb") as file:
-        file.readline()
+        if path.suffix == ".csv":
+            file.readline()
         while piece := file.read(READ_BYTES):
             yield piece

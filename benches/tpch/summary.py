@@ -8,6 +8,8 @@ from typing import Any
 Record = dict[str, Any]
 
 OWN_TABLES = {"duckdb": "DuckDB in memory", "duckdb-file": "DuckDB, its file"}
+# The ratio of a query that takes neither system longer is mostly noise.
+SHORT_MS = 20
 
 
 def medians(run: Record) -> dict[int, float]:
@@ -27,14 +29,18 @@ def system(record: Record, name: str) -> Record | None:
 
 
 def ratios(ours: Record, theirs: Record) -> Record:
-    """Ours over theirs: of each query, of the sums, and the geometric mean of the ratios, over the queries that both answered."""
+    """Ours over theirs: of each query, of the sums, and the geometric mean of the ratios, over the queries that both answered.
+
+    `worst_query` has the highest ratio of those that are not short.
+    """
     mine, others = medians(ours), medians(theirs)
     both = [number for number in mine if number in others]
     each = {number: mine[number] / max(others[number], 1e-6) for number in both}
     if not both:
-        return {"queries": {}, "sum": None, "geomean": None}
+        return {"queries": {}, "sum": None, "geomean": None, "worst_query": None}
     total = sum(mine[n] for n in both) / max(sum(others[n] for n in both), 1e-6)
-    return {"queries": each, "sum": total, "geomean": statistics.geometric_mean(each.values())}
+    worst = max((n for n in both if max(mine[n], others[n]) > SHORT_MS), key=lambda n: each[n], default=None)
+    return {"queries": each, "sum": total, "geomean": statistics.geometric_mean(each.values()), "worst_query": worst}
 
 
 @dataclass
@@ -86,8 +92,8 @@ def load_bars(record: Record) -> list[Bar]:
     return [Bar("load, Quire COPY / DuckDB into its file", 1.5, ratio)]
 
 
-def complete(record: Record) -> Record:
-    """The record with all that follows from its figures. Ratios are Quire's, or of the first system where Quire is not one."""
+def with_ratios(record: Record) -> Record:
+    """The record with its sums and means. Ratios are Quire's, or of the first system where Quire is not one."""
     for one in record["systems"]:
         for name in ("run", "shuffled"):
             if name in one:
@@ -97,5 +103,11 @@ def complete(record: Record) -> Record:
     first = record["systems"][0]
     record["ratios_of"] = first["name"]
     record["ratios"] = {peer["name"]: ratios(first["run"], peer["run"]) for peer in record["systems"][1:]}
+    return record
+
+
+def complete(record: Record) -> Record:
+    """The record with all that follows from its figures."""
+    record = with_ratios(record)
     record["bars"] = [asdict(bar) for bar in query_bars(record) + load_bars(record)]
     return record

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from . import memory, schema
 from .compare import Row, canonical
-from .engines import Settings, serve
+from .engines import ENGINES, Engine, Settings, serve
 
 DEFAULT = ("quire", "duckdb", "duckdb-parquet", "datafusion", "postgres")
 # A library that does not answer is given up after its query's time and this, in seconds.
@@ -57,6 +57,9 @@ class System(ABC):
         """What was set otherwise than by default, for the report."""
         return {}
 
+    def record(self) -> dict[str, object]:
+        return {"name": self.name, "title": self.title, "version": self.version(), "settings": self.settings()}
+
     def rest(self, seconds_max: float) -> float:
         return 0.0
 
@@ -77,12 +80,13 @@ TITLES = {
 class Library(System):
     """An engine in a process of its own."""
 
-    def __init__(self, settings: Settings, seconds_max: float) -> None:
+    def __init__(self, settings: Settings, seconds_max: float, kind: type[Engine] | None = None) -> None:
         super().__init__(settings.engine, TITLES[settings.engine])
         self.config, self.seconds_max = settings, seconds_max
         context = multiprocessing.get_context("spawn")
         self.pipe, theirs = context.Pipe()
-        self.process = context.Process(target=serve, args=(theirs, settings), name=settings.engine, daemon=True)
+        kind = kind or ENGINES[settings.engine]
+        self.process = context.Process(target=serve, args=(theirs, kind, settings), name=settings.engine, daemon=True)
         self.process.start()
         theirs.close()
         self.said = self.ask("version")
@@ -136,9 +140,9 @@ class Library(System):
 class Server(System):
     """A server that speaks PostgreSQL's protocol. A time ends when libpq has all rows; making Python of them is not timed."""
 
-    def __init__(self, name: str, url: str, csv: pathlib.Path, pids: memory.Pids, seconds_max: float) -> None:
+    def __init__(self, name: str, url: str, source: pathlib.Path, pids: memory.Pids, seconds_max: float) -> None:
         super().__init__(name, TITLES[name])
-        self.url, self.csv, self.pids, self.seconds_max = url, csv, pids, seconds_max
+        self.url, self.source, self.pids, self.seconds_max = url, source, pids, seconds_max
         self.connect()
 
     def connect(self) -> None:
@@ -171,16 +175,16 @@ class Server(System):
             self.connection.execute(statement)
         return time.perf_counter() - started
 
-    def copy(self, table: str) -> None:
-        with self.connection.cursor() as cursor, cursor.copy(f"COPY {table} FROM STDIN (FORMAT csv)") as copy:
-            for piece in schema.rows_of_file(self.csv / f"{table}.csv"):
+    def copy(self, table: str, form: str) -> None:
+        with self.connection.cursor() as cursor, cursor.copy(f"COPY {table} FROM STDIN (FORMAT {form})") as copy:
+            for piece in schema.rows_of_file(self.source / f"{table}.{form}"):
                 copy.write(piece)
 
-    def copy_all(self, keys_first: bool) -> float:
+    def copy_all(self, keys_first: bool, form: str = "csv") -> float:
         started = time.perf_counter()
         for table in schema.TABLES:
             self.connection.execute(schema.create(table, *([schema.primary_key(table)] if keys_first else [])))
-            self.copy(table)
+            self.copy(table, form)
         return time.perf_counter() - started
 
     def run(self, sql: str) -> tuple[float, list[Row]]:
@@ -202,8 +206,8 @@ class Server(System):
 
 
 class Quire(Server):
-    def __init__(self, url: str, csv: pathlib.Path, pids: memory.Pids, seconds_max: float) -> None:
-        super().__init__("quire", url, csv, pids, seconds_max)
+    def __init__(self, url: str, source: pathlib.Path, pids: memory.Pids, seconds_max: float) -> None:
+        super().__init__("quire", url, source, pids, seconds_max)
 
     def load(self) -> Load:
         with self.unlimited():
@@ -222,8 +226,8 @@ class Quire(Server):
 class Postgres(Server):
     SHOWN = ("shared_buffers", "work_mem", "max_parallel_workers_per_gather", "effective_cache_size", "random_page_cost", "jit")
 
-    def __init__(self, url: str, csv: pathlib.Path, pids: memory.Pids, seconds_max: float) -> None:
-        super().__init__("postgres", url, csv, pids, seconds_max)
+    def __init__(self, url: str, source: pathlib.Path, pids: memory.Pids, seconds_max: float) -> None:
+        super().__init__("postgres", url, source, pids, seconds_max)
         self.sampler = memory.FamilySampler(pids["postgres"]) if pids else None
 
     def settings(self) -> dict[str, str]:

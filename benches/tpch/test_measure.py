@@ -3,7 +3,7 @@ from typing import Any
 
 from . import markdown, metrics, page
 from .compare import Row
-from .measure import Lane, measure
+from .measure import Lane, Result, judge_repeats, measure
 from .summary import complete
 from .systems import Failed, System
 
@@ -50,6 +50,11 @@ class Measure(unittest.TestCase):
         measure(lanes, [19], {})
         self.assertEqual([one.results[19].answer for one in lanes], ["same", "wrong", "wrong", "failed"])
 
+    def test_a_later_run_must_answer_as_the_first(self) -> None:
+        result = Result(6)
+        judge_repeats(result, [[("1",)], [("1",)], [("2",)]])
+        self.assertEqual(result.answer, "wrong")
+
     def test_a_failed_query_is_not_tried_again(self) -> None:
         one = lane("a", "1", 5, "fail")
         measure([one], [6], {})
@@ -88,6 +93,10 @@ class Summary(unittest.TestCase):
         result = complete(record(quire=[1, None], duckdb=[1, 1]))
         self.assertTrue(all(not bar["met"] for bar in result["bars"] if not bar["what"].startswith("load")))
         self.assertEqual(result["ratios"]["duckdb"]["queries"], {1: 1.0})
+
+    def test_the_worst_query_is_not_one_that_is_short_on_both_sides(self) -> None:
+        result = complete(record(quire=[19, 30, 100], duckdb=[1, 10, 50]))
+        self.assertIn("3.00 (Q2)", markdown.medians(result))
 
     def test_both_reports_can_be_written(self) -> None:
         result = complete(record(quire=[1, None], duckdb=[1, 0.5], duckdb_parquet=[None, None]))

@@ -1,0 +1,67 @@
+"""One measurement of a workload, from its options to its report."""
+
+import argparse
+import contextlib
+import sys
+
+import harness
+import psycopg
+from tpch import load, markdown, servers
+from tpch.engines import Settings
+from tpch.measure import Answers, Lane, say, take_turns
+from tpch.summary import Record, with_ratios
+from tpch.systems import Failed, Library
+
+from .systems import DuckDb, Quire
+from .workload import Workload
+
+
+def parser(name: str, description: str | None, queries: int) -> argparse.ArgumentParser:
+    made = harness.parser(name, description)
+    harness.timing_options(made)
+    harness.queries_option(made, range(1, queries + 1))
+    servers.quire_options(made)
+    return made
+
+
+def judge(workload: Workload, duckdb: Library, lanes: list[Lane], number: int, answers: Answers) -> None:
+    """Every run of Quire, by DuckDB's first."""
+    ours, theirs = (lane.results[number] for lane in lanes)
+    if ours.bad or theirs.bad:
+        return
+    if problem := duckdb.ask("difference", workload.queries[number], answers["duckdb"][0], answers["quire"]):
+        ours.spoil("wrong", str(problem))
+    elif workload.always_finds_rows and not theirs.rows:
+        theirs.spoil("failed", "the query finds no rows: the table is too small")
+    else:
+        ours.answer = theirs.answer = "same"
+
+
+def measured(args: argparse.Namespace, workload: Workload) -> list[Record]:
+    harness.bind(args.threads)
+    with contextlib.ExitStack() as stack:
+        url, pids = servers.given_or_started_quire(args, stack)
+        quire = Quire(url, workload.folder, pids, args.timeout)
+        stack.callback(quire.close)
+        duckdb = Library(Settings("duckdb", args.threads, workload.folder, args.work), args.timeout, DuckDb)
+        stack.callback(duckdb.close)
+        for system in [duckdb] if args.url else [quire, duckdb]:
+            print(f"load: {system.title}: {load.shown(system.load())}", file=sys.stderr, flush=True)
+            system.rest(load.REST_SECONDS_MAX)
+        lanes = [Lane(system.name, system, workload.queries, args.repeats) for system in (quire, duckdb)]
+        # Now, since a server that is lost later cannot say its version.
+        heads = {lane.name: lane.system.record() for lane in lanes}
+        for number in args.queries:
+            judge(workload, duckdb, lanes, number, take_turns(lanes, number))
+            say(lanes, number)
+        return [heads[lane.name] | {"run": lane.record()} for lane in lanes]
+
+
+def main(name: str, args: argparse.Namespace, workload: Workload) -> None:
+    systems = harness.conduct(name, args, lambda args: measured(args, workload), Failed, psycopg.Error)
+    record = with_ratios(harness.conditions(name, args) | {"workload": workload.name, "systems": systems})
+    print(markdown.medians(record))
+    print(f"answers: {markdown.answers(systems[0]['run'])}")
+    print(f"report: {harness.save(record, args.out, workload.name)}")
+    if problems := markdown.problems(record):
+        sys.exit("\n".join(problems))

@@ -1,0 +1,47 @@
+"""Tables and queries that are made when they are first needed, and then kept in the user's cache."""
+
+import hashlib
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
+
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "quire/bench-data"
+
+
+@dataclass(frozen=True)
+class Workload:
+    # with its size, as the report is called
+    name: str
+    # has schema.sql, and a Parquet file for each table
+    folder: pathlib.Path
+    queries: dict[int, str]
+    # whether an empty answer is a defect of the data
+    always_finds_rows: bool = False
+
+
+def tables(folder: pathlib.Path) -> list[str]:
+    return sorted(file.stem for file in folder.glob("*.parquet"))
+
+
+def cached(name: str, recipe: str, fill: Callable[[pathlib.Path], object]) -> pathlib.Path:
+    """A folder that is filled once for each recipe. It gets its name only when it is whole."""
+    folder = CACHE / f"{name}-{hashlib.sha256(recipe.encode()).hexdigest()[:8]}"
+    if not folder.exists():
+        print(f"making {folder}", file=sys.stderr, flush=True)
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+            partial = pathlib.Path(scratch, name)
+            partial.mkdir()
+            fill(partial)
+            partial.rename(folder)
+    return folder
+
+
+def installed(*packages: str) -> pathlib.Path:
+    """A folder with these packages alone, apart from the versions that are measured."""
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile", *packages]
+    return cached("packages", f"{packages} {sys.implementation.cache_tag}", lambda to: subprocess.run([*pip, "--target", to], check=True))
