@@ -1,0 +1,93 @@
+//! Comparisons of integers in their stored width.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arrow::array::{Array, AsArray};
+use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::{
+    DataType, Date32Type, Int8Type, Int16Type, Int32Type, Int64Type, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
+};
+
+use crate::masks::{mask, mask_of_pairs};
+
+/// The values of a column of integers, dates, times or packed numerics. A NULL has an arbitrary value.
+#[derive(Clone, Copy)]
+pub enum Integers<'a> {
+    Int8(&'a [i8]),
+    Int16(&'a [i16]),
+    Int32(&'a [i32]),
+    Int64(&'a [i64]),
+}
+
+/// Evaluates an expression over the values, whatever their width.
+macro_rules! of_any_width {
+    ($integers:expr, $values:ident => $work:expr) => {
+        match $integers {
+            Integers::Int8($values) => $work,
+            Integers::Int16($values) => $work,
+            Integers::Int32($values) => $work,
+            Integers::Int64($values) => $work,
+        }
+    };
+}
+pub(crate) use of_any_width;
+
+impl<'a> Integers<'a> {
+    /// `None` for a column of another type.
+    pub fn of(column: &'a dyn Array) -> Option<Integers<'a>> {
+        Some(match column.data_type() {
+            DataType::Int8 => Integers::Int8(column.as_primitive::<Int8Type>().values()),
+            DataType::Int16 => Integers::Int16(column.as_primitive::<Int16Type>().values()),
+            DataType::Int32 => Integers::Int32(column.as_primitive::<Int32Type>().values()),
+            DataType::Date32 => Integers::Int32(column.as_primitive::<Date32Type>().values()),
+            DataType::Int64 => Integers::Int64(column.as_primitive::<Int64Type>().values()),
+            DataType::Time64(TimeUnit::Microsecond) => Integers::Int64(column.as_primitive::<Time64MicrosecondType>().values()),
+            DataType::Timestamp(TimeUnit::Microsecond, _) => Integers::Int64(column.as_primitive::<TimestampMicrosecondType>().values()),
+            _ => return None,
+        })
+    }
+
+    /// The rows from `min` to `max`, both included.
+    pub fn between(self, min: i128, max: i128) -> BooleanBuffer {
+        of_any_width!(self, values => between(values, min, max))
+    }
+
+    /// The rows that are less than those of another column; `None` if that column has another width.
+    pub fn less(self, other: Integers<'_>) -> Option<BooleanBuffer> {
+        Some(match (self, other) {
+            (Integers::Int8(left), Integers::Int8(right)) => less(left, right),
+            (Integers::Int16(left), Integers::Int16(right)) => less(left, right),
+            (Integers::Int32(left), Integers::Int32(right)) => less(left, right),
+            (Integers::Int64(left), Integers::Int64(right)) => less(left, right),
+            _ => return None,
+        })
+    }
+
+    /// The rows whose bit is set in a bitmap of the numbers from `base` on. The bitmap's last word answers for all numbers outside of it.
+    pub fn among(self, base: i64, bitmap: &[AtomicU64]) -> BooleanBuffer {
+        of_any_width!(self, values => among(values, base, bitmap))
+    }
+}
+
+fn between<T: Copy + Ord + TryFrom<i128>>(values: &[T], min: i128, max: i128) -> BooleanBuffer {
+    let half = 1 << (8 * size_of::<T>() - 1);
+    match (T::try_from(min.max(-half)), T::try_from(max.min(half - 1))) {
+        (Ok(min), Ok(max)) => vectorized!(mask(values, move |value| (min <= value) & (value <= max))),
+        _ => BooleanBuffer::new_unset(values.len()),
+    }
+}
+
+fn less<T: Copy + Ord>(left: &[T], right: &[T]) -> BooleanBuffer {
+    vectorized!(mask_of_pairs(left, right, |left, right| left < right))
+}
+
+fn among<T: Copy + Into<i64>>(values: &[T], base: i64, bitmap: &[AtomicU64]) -> BooleanBuffer {
+    vectorized!({
+        let (bitmap, base) = (bitmap, base);
+        let outside = bitmap.last().expect("a bitmap has a last word");
+        mask(values, move |value| {
+            let bit = value.into().wrapping_sub(base) as u64;
+            bitmap.get((bit / 64) as usize).unwrap_or(outside).load(Ordering::Relaxed) >> (bit % 64) & 1 == 1
+        })
+    })
+}

@@ -1,0 +1,39 @@
+//! Loops over columns of integers, in the processor's vector instructions. Pure.
+//!
+//! Each loop is compiled twice on x86-64, for AVX2 and for the baseline, and the processor is asked once which it can run. Other
+//! processors run the baseline, which on ARM has NEON. No public function is generic, so all loops are compiled here, fully optimized.
+//!
+//! A scan tests [`Integers`] in their stored width, turns the mask into [`positions`] and [`gather`]s these rows. An aggregation calculates
+//! with [`Numbers`], whose bounds rule out overflow before a loop begins.
+#![forbid(unsafe_code)]
+
+/// Evaluates an expression with the best instructions that the processor has. Only code that is inlined into the expression gains.
+macro_rules! vectorized {
+    ($work:expr) => {
+        $crate::dispatch(
+            #[inline(always)]
+            || $work,
+        )
+    };
+}
+
+#[inline(always)]
+fn dispatch<R>(work: impl FnOnce() -> R) -> R {
+    #[cfg(target_arch = "x86_64")]
+    if let Some(avx2) = fearless_simd::Level::new().as_avx2() {
+        return fearless_simd::Simd::vectorize(avx2, work);
+    }
+    work()
+}
+
+mod integers;
+pub use integers::Integers;
+
+mod masks;
+pub use masks::{count, gather, positions, rows_of_entries};
+
+mod numbers;
+pub use numbers::{Numbers, Operation};
+
+#[cfg(test)]
+mod tests;

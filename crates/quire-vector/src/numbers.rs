@@ -1,0 +1,248 @@
+//! Arithmetic in 64 bits without a check in the loop: the operands' bounds say beforehand whether a result can overflow.
+
+use std::cell::OnceCell;
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Int16Array, Int32Array, Int64Array};
+use arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
+use arrow::datatypes::{DataType, Decimal128Type, Int64Type, UInt8Type, UInt16Type};
+
+use crate::integers::{Integers, of_any_width};
+use crate::masks::words;
+
+/// Up to so many groups, a row is often of the same group as the row before, and its addition would wait for that row's. Such groups have
+/// four sums each, which rows use in turn.
+const FEW_GROUPS: usize = 64;
+
+/// A batch's integers or unscaled numerics.
+#[derive(Clone)]
+pub struct Numbers {
+    lanes: Rc<Lanes>,
+    /// Is added to each lane, so `x + 1` and `x + 2` share the lanes of `x` and their sum.
+    offset: i64,
+    min: i64,
+    max: i64,
+}
+
+struct Lanes {
+    values: ScalarBuffer<i64>,
+    nulls: Option<NullBuffer>,
+    sum: OnceCell<i128>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Add,
+    Subtract,
+    Multiply,
+}
+
+impl Numbers {
+    fn new(values: ScalarBuffer<i64>, nulls: Option<NullBuffer>, (min, max): (i64, i64)) -> Numbers {
+        let nulls = nulls.filter(|nulls| nulls.null_count() > 0);
+        Numbers { lanes: Rc::new(Lanes { values, nulls, sum: OnceCell::new() }), offset: 0, min, max }
+    }
+
+    /// So many zeros, from which [`Numbers::plus`] makes any constant.
+    pub fn zeros(rows: usize) -> Numbers {
+        let zeros = Numbers::new(vec![0; rows].into(), None, (0, 0));
+        zeros.lanes.sum.get_or_init(|| 0);
+        zeros
+    }
+
+    /// `None` for a column that has no integers, numerics or dictionary codes, and if a value needs more than 64 bits.
+    pub fn of(column: &dyn Array) -> Option<Numbers> {
+        let with_bounds = |values: ScalarBuffer<i64>| (bounds(&values), values);
+        let (bounds, values) = match column.data_type() {
+            DataType::Int64 => with_bounds(column.as_primitive::<Int64Type>().values().clone()),
+            DataType::Decimal128(..) => with_bounds(narrowed(column.as_primitive::<Decimal128Type>().values())?),
+            DataType::UInt8 => widened(column.as_primitive::<UInt8Type>().values()),
+            DataType::UInt16 => widened(column.as_primitive::<UInt16Type>().values()),
+            _ => of_any_width!(Integers::of(column)?, values => widened(values)),
+        };
+        Some(Numbers::new(values, column.nulls().cloned(), bounds))
+    }
+
+    /// No value is outside of these bounds.
+    pub fn bounds(&self) -> RangeInclusive<i64> {
+        self.min..=self.max
+    }
+
+    pub fn nulls(&self) -> Option<&NullBuffer> {
+        self.lanes.nulls.as_ref()
+    }
+
+    /// The same numbers with more NULLs.
+    pub fn with_nulls(self, more: Option<&NullBuffer>) -> Numbers {
+        if more.is_none() {
+            return self;
+        }
+        let nulls = NullBuffer::union(self.nulls(), more);
+        Numbers { offset: self.offset, ..Numbers::new(self.lanes.values.clone(), nulls, (self.min, self.max)) }
+    }
+
+    /// Adds a constant, without a loop; `None` if a result may overflow.
+    pub fn plus(&self, constant: i64) -> Option<Numbers> {
+        let [offset, min, max] = [self.offset, self.min, self.max].map(|number| number.checked_add(constant));
+        Some(Numbers { lanes: self.lanes.clone(), offset: offset?, min: min?, max: max? })
+    }
+
+    fn constant(&self) -> Option<i64> {
+        (self.min == self.max && self.nulls().is_none()).then_some(self.min)
+    }
+
+    /// `self operation other`; `None` if a result may overflow.
+    pub fn apply(&self, operation: Operation, other: &Numbers) -> Option<Numbers> {
+        let checked = match (operation, self.constant(), other.constant()) {
+            (Operation::Add, _, Some(constant)) => return self.plus(constant),
+            (Operation::Add, Some(constant), _) => return other.plus(constant),
+            (Operation::Subtract, _, Some(constant)) => return self.plus(constant.checked_neg()?),
+            (Operation::Add, ..) => i64::checked_add,
+            (Operation::Subtract, ..) => i64::checked_sub,
+            (Operation::Multiply, ..) => i64::checked_mul,
+        };
+        let corners =
+            [checked(self.min, other.min)?, checked(self.min, other.max)?, checked(self.max, other.min)?, checked(self.max, other.max)?];
+        let are_small = [self.min, self.max, other.min, other.max].iter().all(|bound| i32::try_from(*bound).is_ok());
+        let values = match operation {
+            Operation::Add => self.combined(other, i64::wrapping_add),
+            Operation::Subtract => self.combined(other, i64::wrapping_sub),
+            // AVX2 multiplies factors of 32 bits in one instruction, and others in seven.
+            Operation::Multiply if are_small => self.combined(other, |left, right| i64::from(left as i32) * i64::from(right as i32)),
+            Operation::Multiply => self.combined(other, i64::wrapping_mul),
+        };
+        Some(Numbers::new(values, NullBuffer::union(self.nulls(), other.nulls()), bounds(&corners)))
+    }
+
+    fn combined(&self, other: &Numbers, operation: impl Fn(i64, i64) -> i64) -> ScalarBuffer<i64> {
+        vectorized!({
+            let (mut results, offsets) = (vec![0; self.lanes.values.len()], (self.offset, other.offset));
+            for ((result, left), right) in results.iter_mut().zip(&self.lanes.values[..]).zip(&other.lanes.values[..]) {
+                *result = operation(left.wrapping_add(offsets.0), right.wrapping_add(offsets.1));
+            }
+            results.into()
+        })
+    }
+
+    /// These numbers where the mask is set, and the others elsewhere.
+    pub fn or(&self, mask: &BooleanBuffer, other: &Numbers) -> Numbers {
+        let valid = |numbers: &Numbers, mask: BooleanBuffer| numbers.nulls().map_or(mask.clone(), |nulls| nulls.inner() & &mask);
+        let nulls = self.nulls().or(other.nulls()).map(|_| NullBuffer::new(&valid(self, mask.clone()) | &valid(other, !mask)));
+        let mut values: Vec<i64> = other.each().collect();
+        self.copy_to(&mut values, mask, self.offset);
+        Numbers::new(values.into(), nulls, (self.min.min(other.min), self.max.max(other.max)))
+    }
+
+    /// Copies the lanes of a mask, with an offset.
+    fn copy_to(&self, results: &mut [i64], mask: &BooleanBuffer, offset: i64) {
+        let words = words(mask);
+        vectorized!(for ((results, values), (word, offset)) in
+            results.chunks_mut(64).zip(self.lanes.values.chunks(64)).zip(words.iter().map(|word| (*word, offset)))
+        {
+            for (bit, (result, value)) in results.iter_mut().zip(values).enumerate() {
+                *result ^= (*result ^ value.wrapping_add(offset)) & ((word >> bit & 1) as i64).wrapping_neg();
+            }
+        });
+    }
+
+    /// Values and an offset whose sums are the lanes plus `offset`, and 0 for NULL.
+    fn zero_for_null(&self, offset: i64) -> (ScalarBuffer<i64>, i64) {
+        let Some(nulls) = self.nulls() else { return (self.lanes.values.clone(), offset) };
+        let mut values = vec![0; nulls.len()];
+        self.copy_to(&mut values, nulls.inner(), offset);
+        (values.into(), 0)
+    }
+
+    fn each(&self) -> impl Iterator<Item = i64> {
+        let offset = self.offset;
+        self.lanes.values.iter().map(move |value| value.wrapping_add(offset))
+    }
+
+    /// The sum of all numbers; `None` if all are NULL.
+    pub fn sum(&self) -> Option<i128> {
+        let count = self.lanes.values.len() - self.nulls().map_or(0, NullBuffer::null_count);
+        let lanes = self.lanes.sum.get_or_init(|| {
+            let (values, _) = self.zero_for_null(0);
+            vectorized!({
+                // Neither half overflows in fewer than 2^31 rows.
+                let (mut high, mut low) = (0, 0);
+                for value in &values[..] {
+                    (high, low) = (high + (value >> 32), low + (value & 0xFFFF_FFFF));
+                }
+                (i128::from(high) << 32) + i128::from(low)
+            })
+        });
+        (count > 0).then(|| lanes + i128::from(self.offset) * count as i128)
+    }
+
+    /// Adds each row to the sum of its group. The caller rules out overflow by the bounds.
+    pub fn add_to(&self, sums: &mut [i64], groups: &[usize]) {
+        let (values, offset) = self.zero_for_null(self.offset);
+        let mut done = 0;
+        if sums.len() <= FEW_GROUPS {
+            let mut parts = [[0; 4]; FEW_GROUPS];
+            for (values, groups) in values.as_chunks::<4>().0.iter().zip(groups.as_chunks::<4>().0) {
+                for turn in 0..4 {
+                    parts[groups[turn] % FEW_GROUPS][turn] += values[turn] + offset;
+                }
+            }
+            sums.iter_mut().zip(parts).for_each(|(sum, parts)| *sum += parts.iter().sum::<i64>());
+            done = values.len() / 4 * 4;
+        }
+        for (value, group) in values[done..].iter().zip(&groups[done..]) {
+            sums[*group] += value + offset;
+        }
+    }
+
+    /// Appends a digit of some radix to each row's code: 0 for NULL, 1 for the number `first`, and so on.
+    pub fn append_digit(&self, codes: &mut [u32], first: i64, radix: u32) {
+        let (values, offset) = self.zero_for_null(self.offset.wrapping_sub(first).wrapping_add(1));
+        vectorized!({
+            let (offset, radix) = (offset as u32, radix);
+            for (code, value) in codes.iter_mut().zip(&values[..]) {
+                *code = *code * radix + (*value as u32).wrapping_add(offset);
+            }
+        });
+    }
+
+    /// The numbers as a column of `smallint`, `integer`, `bigint` or numerics, whose range has their bounds.
+    pub fn column(&self, data_type: &DataType) -> ArrayRef {
+        let nulls = self.nulls().cloned();
+        match data_type {
+            DataType::Int16 => Arc::new(Int16Array::new(self.each().map(|value| value as i16).collect(), nulls)),
+            DataType::Int32 => Arc::new(Int32Array::new(self.each().map(|value| value as i32).collect(), nulls)),
+            DataType::Int64 => Arc::new(Int64Array::new(self.each().collect(), nulls)),
+            _ => Arc::new(Decimal128Array::new(self.each().map(i128::from).collect(), nulls).with_data_type(data_type.clone())),
+        }
+    }
+}
+
+fn bounds<T: Copy + Ord + Into<i64>>(values: &[T]) -> (i64, i64) {
+    let Some(&first) = values.first() else { return (0, 0) };
+    vectorized!({
+        let (mut min, mut max) = (first, first);
+        for value in values {
+            (min, max) = (min.min(*value), max.max(*value));
+        }
+        (min.into(), max.into())
+    })
+}
+
+fn widened<T: Copy + Ord + Into<i64>>(values: &[T]) -> ((i64, i64), ScalarBuffer<i64>) {
+    let mut wide = vec![0; values.len()];
+    vectorized!(for (wide, value) in wide.iter_mut().zip(values) {
+        *wide = (*value).into();
+    });
+    (bounds(values), wide.into())
+}
+
+fn narrowed(values: &[i128]) -> Option<ScalarBuffer<i64>> {
+    let (mut narrow, mut lost) = (vec![0; values.len()], 0);
+    for (narrow, value) in narrow.iter_mut().zip(values) {
+        *narrow = *value as i64;
+        lost |= (*value >> 64) as i64 ^ (*narrow >> 63);
+    }
+    (lost == 0).then(|| narrow.into())
+}

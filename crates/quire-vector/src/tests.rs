@@ -1,0 +1,62 @@
+#![allow(clippy::unwrap_used)]
+
+use arrow::array::{Array, AsArray, BooleanArray, Int64Array, UInt8Array};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::{cast, filter};
+use arrow::datatypes::{DataType, Int64Type};
+use proptest::prelude::*;
+
+use crate::{Integers, Numbers, Operation, count, gather, positions, rows_of_entries};
+
+/// Columns whose values have up to some number of bits.
+fn column(rows: usize) -> impl Strategy<Value = Vec<Option<i64>>> {
+    (prop::collection::vec(prop::option::weighted(0.9, any::<i64>()), rows), 0..64, any::<bool>()).prop_map(|(values, shift, has_nulls)| {
+        values.into_iter().map(|value| value.or((!has_nulls).then_some(0)).map(|value| value >> shift)).collect()
+    })
+}
+
+fn values(numbers: &Numbers) -> Vec<Option<i64>> {
+    numbers.column(&DataType::Int64).as_primitive::<Int64Type>().iter().collect()
+}
+
+proptest! {
+    #[test]
+    fn masks_choose_the_rows_that_arrow_does(values in column(600), offset in 0..600_usize, min in -300..300_i128, width in 0..300_i128) {
+        for data_type in [DataType::Int8, DataType::Int16, DataType::Int32, DataType::Int64] {
+            let column = cast(&Int64Array::from(values.clone()), &data_type).unwrap().slice(offset, 600 - offset);
+            let mask = Integers::of(&column).unwrap().between(min, min + width);
+            for row in (0..column.len()).filter(|row| column.is_valid(*row)) {
+                prop_assert_eq!(mask.value(row), (min..=min + width).contains(&values[offset + row].unwrap().into()));
+            }
+            prop_assert_eq!(count(&mask), mask.count_set_bits());
+            prop_assert_eq!(&gather(&column, &positions(&mask)).unwrap(), &filter(&column, &BooleanArray::new(mask, None)).unwrap());
+        }
+    }
+
+    #[test]
+    fn codes_are_looked_up(codes in prop::collection::vec(0..8_u8, 0..99), chosen: [bool; 8]) {
+        let rows = rows_of_entries(&UInt8Array::from(codes.clone()), &BooleanBuffer::from_iter(chosen));
+        prop_assert!(rows.iter().eq(codes.iter().map(|code| chosen[usize::from(*code)])));
+    }
+
+    #[test]
+    fn arithmetic_is_exact_or_refused(left in column(70), right in column(70), constant in -9..9_i64, bits: u64) {
+        let of = |values: &Vec<Option<i64>>| Numbers::of(&Int64Array::from(values.clone())).unwrap();
+        let (ours, other) = (of(&left).plus(constant).unwrap(), of(&right));
+        let pairs = || left.iter().map(|value| value.map(|value| value + constant)).zip(right.iter().copied());
+        let exact: [fn(i64, i64) -> Option<i64>; 3] = [i64::checked_add, i64::checked_sub, i64::checked_mul];
+        for (operation, exact) in [Operation::Add, Operation::Subtract, Operation::Multiply].into_iter().zip(exact) {
+            let Some(result) = ours.apply(operation, &other) else {
+                prop_assert!(left.iter().chain(&right).flatten().any(|value| value.abs() > 1 << 30));
+                continue;
+            };
+            let expected: Vec<_> = pairs().map(|(left, right)| Some(exact(left?, right?).unwrap())).collect();
+            prop_assert!(expected.iter().flatten().all(|value| result.bounds().contains(value)));
+            prop_assert_eq!(result.sum(), expected.iter().flatten().map(|value| i128::from(*value)).reduce(|a, b| a + b));
+            prop_assert_eq!(values(&result), expected);
+        }
+        let mask = BooleanBuffer::collect_bool(70, |row| bits >> (row % 64) & 1 == 1);
+        let expected: Vec<_> = pairs().zip(&mask).map(|((left, right), is_left)| if is_left { left } else { right }).collect();
+        prop_assert_eq!(values(&ours.or(&mask, &other)), expected);
+    }
+}
