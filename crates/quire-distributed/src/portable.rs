@@ -28,7 +28,7 @@ use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::BroadcastExec;
 use quire_functions::functions::{
-    Functions, array_agg_once, citext_extreme, concatenation, extreme_by_key, float_extreme, quotient_of_literals,
+    Functions, array_agg_once, array_agg_unordered, citext_extreme, concatenation, extreme_by_key, float_extreme, quotient_of_literals,
 };
 use quire_optimizer::{Marker, ordered_bytes};
 use quire_types::SqlType;
@@ -56,7 +56,7 @@ impl Registry {
         }
         let extremes = [false, true].map(|greatest| [extreme_by_key(greatest), Arc::new(citext_extreme(greatest))]).concat();
         let ours = functions.aggregate().iter().cloned().map(Arc::new).chain(extremes);
-        let ours = ours.chain([float_extreme(min_udaf()), float_extreme(max_udaf()), array_agg_once()]);
+        let ours = ours.chain([float_extreme(min_udaf()), float_extreme(max_udaf()), array_agg_once(), array_agg_unordered()]);
         for function in ours.chain(SessionStateDefaults::default_aggregate_functions()) {
             registry.aggregate.entry(function.name().to_string()).or_default().push(function);
         }

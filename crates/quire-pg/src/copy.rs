@@ -116,16 +116,7 @@ pub(crate) async fn copy_out(connection: &mut Connection, mut copy: CopyOut) -> 
     connection.wire.send(Out::CopyOutResponse(CopyOutResponse::new(format, columns, vec![format.into(); copy.columns])));
     loop {
         match connection.next(&mut copy.stream).await? {
-            Ok(Some(part)) => {
-                let mut start = 0;
-                for end in part.ends {
-                    if let Err(error) = connection.wire.send_copy_data(&part.bytes[start..end]) {
-                        return Ok(Err(error));
-                    }
-                    connection.wire.flush_if_full().await?;
-                    start = end;
-                }
-            }
+            Ok(Some(part)) => connection.wire.send_messages(&part.messages).await?,
             Ok(None) => break,
             Err(error) => return Ok(Err(error)),
         }

@@ -6,14 +6,11 @@ use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use quire_kit::cancel;
-use quire_sql::values::Style;
+use quire_sql::values::{Output, Style};
 use quire_sql::{OutputColumn, Rows, SqlError};
 
 use crate::encoding::ClientEncoding;
-use crate::rows::{Formats, check, data_row};
-
-/// So many bytes of messages are made at once, or one row.
-const PIECE_BYTES: usize = 128 << 10;
+use crate::rows::{DataRows, Formats, check};
 
 /// A result of which some rows may have been sent.
 pub(crate) struct Results {
@@ -35,10 +32,9 @@ impl Results {
 }
 
 /// Rows as messages.
-#[derive(Default)]
 pub(crate) struct Piece {
     bytes: Vec<u8>,
-    /// Where the message of each row ends.
+    /// Where the message of each row ends. The bytes behind the last are those of a row that failed, and are never sent.
     ends: Vec<usize>,
     /// Rows that were taken.
     taken: usize,
@@ -98,21 +94,22 @@ impl Writer {
     }
 
     fn piece(&mut self, batch: RecordBatch, mut at: usize) -> Result<Piece, SqlError> {
-        let mut piece = Piece::default();
-        while at < batch.num_rows() && piece.bytes.len() < PIECE_BYTES {
-            cancel::check().map_err(|_| SqlError::cancelled())?;
-            match data_row(&batch, at, &self.columns, &self.formats, self.style, self.encoding.as_deref(), &mut piece.bytes) {
-                Ok(()) => piece.ends.push(piece.bytes.len()),
-                Err(error) if piece.ends.is_empty() => return Err(error),
+        cancel::check()?;
+        let rows = DataRows::new(&batch, &self.columns, &self.formats, self.style, self.encoding.as_deref());
+        let (mut out, mut ends) = (Output::for_values((batch.num_rows() - at) * batch.num_columns()), Vec::new());
+        while at < batch.num_rows() && !out.is_full() {
+            match rows.write(at, &mut out) {
+                Ok(()) => ends.push(out.end()),
+                Err(error) if ends.is_empty() => return Err(error),
                 Err(error) => {
                     self.failed = Some(error);
-                    return Ok(piece);
+                    break;
                 }
             }
             at += 1;
         }
-        self.begun = Some((batch, at));
-        Ok(piece)
+        self.begun = self.failed.is_none().then_some((batch, at));
+        Ok(Piece { bytes: out.into_bytes(), ends, taken: 0 })
     }
 }
 

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int64Type, TimeUnit};
 use arrow::record_batch::RecordBatch;
-use pgwire::messages::data::{FieldDescription, RowDescription};
-use quire_sql::values::{Shape, Style};
+use pgwire::messages::data::{FieldDescription, MESSAGE_TYPE_BYTE_DATA_ROW, RowDescription};
+use quire_sql::values::{Output, Printer, Shape, Style};
 use quire_sql::{Encoding, OutputColumn, SqlError, WireType, values};
 use quire_types::SqlType;
 
@@ -99,42 +99,60 @@ pub(crate) fn check(batch: &RecordBatch, columns: &[OutputColumn], formats: &For
     Ok(())
 }
 
-/// Appends one row of a batch.
-pub(crate) fn data_row(
-    batch: &RecordBatch,
-    row: usize,
-    columns: &[OutputColumn],
-    formats: &Formats,
+/// Writes the rows of a batch that has passed [`check`].
+pub(crate) struct DataRows<'a> {
+    columns: Vec<Column<'a>>,
     style: Style,
-    encoding: Option<&Encoding>,
-    out: &mut Vec<u8>,
-) -> Result<(), SqlError> {
-    let start = out.len();
-    out.extend_from_slice(b"D\0\0\0\0");
-    out.extend_from_slice(&(batch.num_columns() as i16).to_be_bytes());
-    for (i, (array, column)) in batch.columns().iter().zip(columns).enumerate() {
-        if array.is_null(row) {
-            out.extend_from_slice(&(-1i32).to_be_bytes());
-            continue;
-        }
-        let at = out.len();
-        out.extend_from_slice(&[0; 4]);
-        let written = value(array, row, column.ty, formats.0[i], style, encoding, out);
-        if let Err(error) = written {
-            // Half a message must not go out.
-            out.truncate(start);
-            return Err(error);
-        }
-        let length = out.len() - at - 4;
-        out[at..at + 4].copy_from_slice(&(length as i32).to_be_bytes());
+    encoding: Option<&'a Encoding>,
+}
+
+struct Column<'a> {
+    array: &'a ArrayRef,
+    ty: WireType,
+    is_binary: bool,
+    printer: Printer<'a>,
+}
+
+impl<'a> DataRows<'a> {
+    pub(crate) fn new(
+        batch: &'a RecordBatch,
+        columns: &[OutputColumn],
+        formats: &Formats,
+        style: Style,
+        encoding: Option<&'a Encoding>,
+    ) -> DataRows<'a> {
+        let columns = batch.columns().iter().zip(columns).zip(formats.are_binary()).map(|((array, column), &is_binary)| Column {
+            array,
+            ty: column.ty,
+            is_binary,
+            printer: Printer::new(array, column.ty.stored(), style),
+        });
+        DataRows { columns: columns.collect(), style, encoding }
     }
-    let Ok(length) = i32::try_from(out.len() - start - 1) else {
-        // Half a message must not go out.
-        out.truncate(start);
-        return Err(SqlError::new("54000", "a row is larger than a message may be"));
-    };
-    out[start + 1..start + 5].copy_from_slice(&length.to_be_bytes());
-    Ok(())
+
+    /// Appends one row. An error leaves a part of a message, which the caller must not send.
+    pub(crate) fn write(&self, row: usize, out: &mut Output) -> Result<(), SqlError> {
+        let body = out.begin_message(MESSAGE_TYPE_BYTE_DATA_ROW);
+        out.put((self.columns.len() as i16).to_be_bytes());
+        for column in &self.columns {
+            let start = out.begin_value();
+            if column.printer.is_null(row) {
+                continue;
+            }
+            match (column.ty, column.is_binary) {
+                (WireType::Scalar(_), false) => {
+                    let is_numeral = column.printer.write_text(row, out);
+                    if !is_numeral && let Some(encoding) = self.encoding {
+                        out.append(|out| encode_end(out, start, encoding))?;
+                    }
+                }
+                (WireType::Scalar(_), true) if self.encoding.is_none() => column.printer.write_binary(row, out),
+                (ty, is_binary) => out.append(|out| value(column.array, row, ty, is_binary, self.style, self.encoding, out))?,
+            }
+            out.end_value(start);
+        }
+        Ok(out.end_message(body)?)
+    }
 }
 
 /// Whether the binary format is text, too.

@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
-use pgwire::messages::copy::MESSAGE_TYPE_BYTE_COPY_DATA;
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
 use quire_link::Duplex;
 use quire_sql::{Keepalive, SqlError};
@@ -264,15 +263,6 @@ impl Wire {
             (Ok(()), None) => self.output.extend_from_slice(&self.scratch),
             (Err(error), _) => tracing::warn!(%error, "a message could not be encoded"),
         }
-    }
-
-    /// Puts a CopyData message into the output, of which a COPY has one a row.
-    pub(crate) fn send_copy_data(&mut self, payload: &[u8]) -> Result<(), SqlError> {
-        let length = i32::try_from(payload.len() + 4).map_err(|_| SqlError::new("54000", "a row is larger than a message may be"))?;
-        self.output.push(MESSAGE_TYPE_BYTE_COPY_DATA);
-        self.output.extend_from_slice(&length.to_be_bytes());
-        self.output.extend_from_slice(payload);
-        Ok(())
     }
 
     /// Whether what has gathered is enough to be sent.

@@ -1,7 +1,7 @@
 //! Lower and upper bounds of a page's values.
 
-use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::compute::{max, max_binary, max_boolean, max_string_view, min, min_binary, min_boolean, min_string_view};
+use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::compute::{max, max_binary, max_boolean, min, min_binary, min_boolean};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, Time64MicrosecondType,
     TimestampMicrosecondType,
@@ -11,8 +11,11 @@ use quire_types::{Datum, SqlType};
 /// Text bounds are cut to this many bytes: enough to tell pages apart, small enough for every page to carry two.
 const TEXT_BYTES_MAX: usize = 32;
 
+/// A lower and an upper bound.
+pub type Bounds = (Option<Datum>, Option<Datum>);
+
 /// Bounds of the non-null values; `None` where there is no value or the type keeps none.
-pub fn bounds(array: &ArrayRef, ty: SqlType) -> (Option<Datum>, Option<Datum>) {
+pub fn bounds(array: &ArrayRef, ty: SqlType) -> Bounds {
     if !ty.has_bounds() {
         return (None, None);
     }
@@ -39,13 +42,7 @@ pub fn bounds(array: &ArrayRef, ty: SqlType) -> (Option<Datum>, Option<Datum>) {
             float_bounds(values.iter().flatten().map(f64::from))
         }
         DataType::Float64 => float_bounds(array.as_primitive::<Float64Type>().iter().flatten()),
-        DataType::Utf8View => {
-            let values = array.as_string_view();
-            (
-                min_string_view(values).map(|v| Datum::Text(prefix(v).to_string())),
-                max_string_view(values).and_then(rounded_up).map(Datum::Text),
-            )
-        }
+        DataType::Utf8View => text_bounds(array.as_string_view()),
         DataType::FixedSizeBinary(_) => {
             let values = || array.as_fixed_size_binary().iter().flatten();
             (values().min().map(|v| Datum::Bytes(v.to_vec())), values().max().map(|v| Datum::Bytes(v.to_vec())))
@@ -83,7 +80,7 @@ fn at_most(value: &[u8]) -> Option<Datum> {
 }
 
 /// NaN sorts above everything in Postgres and is no bound: a page with one keeps none. -0 and 0 are equal there.
-fn float_bounds(values: impl Iterator<Item = f64>) -> (Option<Datum>, Option<Datum>) {
+fn float_bounds(values: impl Iterator<Item = f64>) -> Bounds {
     let mut bounds: Option<(f64, f64)> = None;
     for value in values {
         if value.is_nan() {
@@ -94,6 +91,24 @@ fn float_bounds(values: impl Iterator<Item = f64>) -> (Option<Datum>, Option<Dat
     }
     let unsigned = |v: f64, zero: f64| if v == 0.0 { zero } else { v };
     (bounds.map(|(low, _)| Datum::Float(unsigned(low, -0.0))), bounds.map(|(_, high)| Datum::Float(unsigned(high, 0.0))))
+}
+
+/// A view has the first four bytes of its text, padded with zeros. They rule out most texts without a look at the rest.
+fn text_bounds(texts: &StringViewArray) -> Bounds {
+    let mut heads =
+        texts.views().iter().map(|view| ((*view >> 32) as u32).swap_bytes()).enumerate().filter(|(row, _)| texts.is_valid(*row));
+    let Some((row, head)) = heads.next() else { return (None, None) };
+    let mut least = (head, texts.value(row));
+    let mut greatest = least;
+    for (row, head) in heads {
+        if head <= least.0 {
+            least = least.min((head, texts.value(row)));
+        }
+        if head >= greatest.0 {
+            greatest = greatest.max((head, texts.value(row)));
+        }
+    }
+    (Some(Datum::Text(prefix(least.1).to_string())), rounded_up(greatest.1).map(Datum::Text))
 }
 
 fn prefix(text: &str) -> &str {

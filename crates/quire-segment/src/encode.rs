@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use parquet::arrow::arrow_writer::{ArrowRowGroupWriterFactory, ArrowWriter, ArrowWriterOptions, compute_leaves};
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
@@ -17,19 +18,14 @@ use quire_types::{
     SegmentMeta, SqlType, TableDef, Term, list_items, page_checksum, range_bytes,
 };
 
-use crate::bounds::bounds;
+use crate::chunk::{Chunk, DATA_PAGE_ROWS};
+use crate::encode_column::{EncodedColumn, EncodedPage, encode_column};
 use crate::field_ids::{self, with_field_id};
 use crate::key_hashes::hashes_of_keys;
 use crate::member_columns::MemberColumns;
-use crate::sketch::{distinct_estimate, sketch};
 use crate::sort::sorted_by;
 use crate::strips::{DirectoryWriter, STRIP_BYTES};
 use crate::{SegmentError, interval, lists};
-
-/// A dictionary pays below this share of distinct values: it makes pages smaller and lets predicates look at few values.
-const DICTIONARY_SHARE_MAX: f64 = 0.05;
-/// Rows of a Parquet data page: the unit that its readers skip by.
-const DATA_PAGE_ROWS: usize = 16_384;
 
 /// Says in the file of which format it is.
 pub(crate) const FORMAT_KEY: &str = "quire.format";
@@ -54,16 +50,60 @@ pub struct EncodedSegment {
 
 /// Encodes rows, which have the table's schema and are sorted by its clustering key. The file says by how much of the key they really are.
 pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: EncodeOptions) -> Result<EncodedSegment, SegmentError> {
-    let mut columns = file_columns(table, options);
-    if columns.len() != rows.num_columns() {
-        return Err(SegmentError::Inconsistent(format!("{} columns given for {} of the table", rows.num_columns(), columns.len())));
+    let encoder = Encoder::new(table, rows.clone(), options)?;
+    encoder.encode_columns()?;
+    encoder.finish(table, id)
+}
+
+/// Does what [`encode`] does, in steps, so that several threads can share the columns.
+pub struct Encoder {
+    rows: RecordBatch,
+    options: EncodeOptions,
+    columns: Vec<FileColumn>,
+    group_rows: usize,
+    /// The positions of the columns that no thread has taken. The widest is taken first, so that the threads end together.
+    waiting: Mutex<Vec<usize>>,
+    encoded: Mutex<Vec<Option<EncodedColumn>>>,
+}
+
+impl Encoder {
+    /// Takes rows as [`encode`] does.
+    pub fn new(table: &TableDef, rows: RecordBatch, options: EncodeOptions) -> Result<Encoder, SegmentError> {
+        let columns = file_columns(table, options);
+        if columns.len() != rows.num_columns() {
+            return Err(SegmentError::Inconsistent(format!("{} columns given for {} of the table", rows.num_columns(), columns.len())));
+        }
+        let bytes: Vec<usize> = rows.columns().iter().map(logical_bytes).collect();
+        let group_rows = row_group_rows(rows.num_rows(), bytes.iter().copied().max().unwrap_or(0));
+        let mut waiting: Vec<usize> = (0..columns.len()).collect();
+        waiting.sort_unstable_by_key(|position| bytes[*position]);
+        let encoded = Mutex::new(columns.iter().map(|_| None).collect());
+        Ok(Encoder { rows, options, columns, group_rows, waiting: Mutex::new(waiting), encoded })
     }
-    let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
+
+    /// Encodes columns until none is left. Any number of threads may call this at once.
+    pub fn encode_columns(&self) -> Result<(), SegmentError> {
+        let next = || self.waiting.lock().pop();
+        while let Some(position) = next() {
+            let encoded = encode_column(&self.columns[position], self.rows.column(position), self.group_rows)?;
+            self.encoded.lock()[position] = Some(encoded);
+        }
+        Ok(())
+    }
+
+    /// Makes the file, once all calls of [`Encoder::encode_columns`] have returned.
+    pub fn finish(&self, table: &TableDef, id: SegmentId) -> Result<EncodedSegment, SegmentError> {
+        let encoded: Option<Vec<EncodedColumn>> = self.encoded.lock().iter_mut().map(Option::take).collect();
+        write_file(self, encoded.ok_or_else(|| SegmentError::Inconsistent("a column is not encoded".into()))?, table, id)
+    }
+}
+
+fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableDef, id: SegmentId) -> Result<EncodedSegment, SegmentError> {
+    let (rows, options, group_rows) = (&encoder.rows, encoder.options, encoder.group_rows);
+    let mut columns = encoder.columns.clone();
     let fields: Vec<Field> = columns.iter().map(FileColumn::field).collect();
-    let mut sketches: Vec<Bytes> =
-        rows.columns().iter().zip(&columns).map(|(a, c)| if c.id == ROW_ID_COLUMN { Bytes::new() } else { sketch(a) }).collect();
+    let (mut sketches, mut repeats): (Vec<Bytes>, Vec<bool>) = encoded.iter().map(|column| (column.sketch.clone(), column.repeats)).unzip();
     let sorted_by = sorted_by(table, rows)?;
-    let mut repeats: Vec<bool> = rows.columns().iter().zip(&sketches).map(|(array, sketch)| repeats(array, sketch)).collect();
     // Between the table's columns and the row ids.
     let mut members = MemberColumns::of(table, rows);
     let at = table.columns.len();
@@ -74,20 +114,20 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     let schema = Arc::new(Schema::new(columns.iter().map(FileColumn::field).collect::<Vec<_>>()));
     let properties = properties(&columns, &repeats, sorting_columns(&sorted_by));
     let writer_options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
-    let mut out = Vec::with_capacity(rows.get_array_memory_size() / 3);
+    let mut out = Vec::with_capacity(file_bytes(&encoded, rows));
     let (mut writer, factory) = ArrowWriter::try_new_with_options(&mut out, schema.clone(), writer_options)?.into_serialized_writer()?;
     let mut directory = DirectoryWriter::default();
-    let group_rows = row_group_rows(rows);
     let mut groups = Vec::new();
     for start in (0..rows.num_rows()).step_by(group_rows) {
         let slice = rows.slice(start, group_rows.min(rows.num_rows() - start));
         let mut arrays = slice.columns().iter().zip(&fields).map(|(array, field)| to_file(array, field)).collect::<Result<Vec<_>, _>>()?;
-        let describe = |array: &ArrayRef, ty| (array.null_count(), bounds(array, ty));
-        let mut pages: Vec<_> = slice.columns().iter().zip(&types).map(|(array, ty)| describe(array, *ty)).collect();
+        let mut pages: Vec<EncodedPage> = encoded.iter_mut().filter_map(|column| column.pages.next()).collect();
         let taken = members.take(&slice);
         arrays.splice(at..at, taken.iter().map(|taken| taken.values.clone()));
-        pages.splice(at..at, taken.into_iter().map(|taken| (taken.values.null_count(), taken.bounds)));
-        write_row_group(&mut writer, &factory, &RecordBatch::try_new(schema.clone(), arrays)?, &mut directory)?;
+        pages.splice(at..at, taken.into_iter().map(|taken| EncodedPage { bounds: taken.bounds, chunk: None }));
+        let (pages, chunks): (Vec<_>, Vec<_>) =
+            pages.into_iter().zip(&arrays).map(|(page, array)| ((array.null_count(), page.bounds), page.chunk)).unzip();
+        write_row_group(&mut writer, &factory, &RecordBatch::try_new(schema.clone(), arrays)?, chunks, &mut directory)?;
         groups.push((slice.num_rows(), pages));
     }
     if let Some(members) = members.metadata() {
@@ -123,15 +163,31 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     Ok(EncodedSegment { bytes, meta })
 }
 
+/// A guess at the file's size, with room for what follows the row groups.
+fn file_bytes(encoded: &[EncodedColumn], rows: &RecordBatch) -> usize {
+    let of_column = |(column, array): (&EncodedColumn, &ArrayRef)| {
+        let written: Option<usize> = column.pages.as_slice().iter().map(|page| page.chunk.as_ref().map(|chunk| chunk.bytes.len())).sum();
+        written.map_or_else(|| array.get_array_memory_size() / 3, |bytes| bytes + bytes / 8)
+    };
+    encoded.iter().zip(rows.columns()).map(of_column).sum()
+}
+
+/// The library encodes the columns that have no chunk yet.
 fn write_row_group(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     factory: &ArrowRowGroupWriterFactory,
     rows: &RecordBatch,
+    chunks: Vec<Option<Chunk>>,
     directory: &mut DirectoryWriter,
 ) -> Result<(), SegmentError> {
     let number = writer.flushed_row_groups().len();
     let mut group = writer.next_row_group()?;
-    for (ordinal, mut column) in factory.create_column_writers(number)?.into_iter().enumerate() {
+    for (ordinal, (mut column, chunk)) in factory.create_column_writers(number)?.into_iter().zip(chunks).enumerate() {
+        if let Some(Chunk { bytes, mut closed }) = chunk {
+            directory.add(number, ordinal, &mut closed);
+            group.append_column(&bytes, closed)?;
+            continue;
+        }
         for leaf in compute_leaves(rows.schema_ref().field(ordinal), rows.column(ordinal))? {
             column.write(&leaf)?;
         }
@@ -163,14 +219,15 @@ fn write_lookups(
     Ok(())
 }
 
-struct FileColumn {
-    id: quire_types::ColumnId,
+#[derive(Clone)]
+pub(crate) struct FileColumn {
+    pub(crate) id: quire_types::ColumnId,
     name: String,
-    ty: SqlType,
+    pub(crate) ty: SqlType,
 }
 
 impl FileColumn {
-    fn field(&self) -> Field {
+    pub(crate) fn field(&self) -> Field {
         let data_type = match self.ty {
             SqlType::Array(element) => {
                 let element = Field::new(lists::LEAF[1], file_type(element.ty()), true);
@@ -212,16 +269,6 @@ fn sorting_columns(positions: &[usize]) -> Option<Vec<SortingColumn>> {
     (!positions.is_empty()).then(|| positions.iter().copied().map(column).collect())
 }
 
-/// Whether a column has so few distinct values that a dictionary pays: of arrays their items.
-fn repeats(array: &ArrayRef, sketch_of_column: &Bytes) -> bool {
-    let (sketch, values) = match array.as_list_opt::<i32>().map(list_items) {
-        Some(items) => (sketch(&items), items.len()),
-        None => (sketch_of_column.clone(), array.len()),
-    };
-    let distinct = distinct_estimate(std::iter::once(sketch.as_ref()).filter(|s| !s.is_empty()));
-    distinct.is_some_and(|distinct| distinct < values as f64 * DICTIONARY_SHARE_MAX)
-}
-
 fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<SortingColumn>>) -> WriterProperties {
     let mut builder = WriterProperties::builder()
         .set_writer_version(WriterVersion::PARQUET_1_0)
@@ -244,9 +291,8 @@ fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<Sort
 }
 
 /// Rows of a row group: a full one's, unless the widest column would then make too large a page.
-fn row_group_rows(rows: &RecordBatch) -> usize {
-    let widest = rows.columns().iter().map(logical_bytes).max().unwrap_or(0);
-    let per_row = widest.div_ceil(rows.num_rows().max(1)).max(1);
+fn row_group_rows(rows: usize, widest_bytes: usize) -> usize {
+    let per_row = widest_bytes.div_ceil(rows.max(1)).max(1);
     (PAGE_BYTES_MAX / per_row).clamp(1, ROW_GROUP_ROWS)
 }
 

@@ -17,12 +17,22 @@ mod sort;
 pub use sort::sort_by_clustering;
 
 mod encode;
-pub use encode::{EncodeOptions, EncodedSegment, encode};
+pub use encode::{EncodeOptions, EncodedSegment, Encoder, encode};
+
+mod encode_column;
+
+mod dictionary;
+
+mod chunk;
+
+mod plain;
+
+mod hybrid;
 
 pub mod field_ids;
 
 mod bounds;
-pub use bounds::bounds;
+pub use bounds::{Bounds, bounds};
 
 mod sketch;
 pub use sketch::{distinct_estimate, sketch};

@@ -39,32 +39,39 @@ impl Lately {
 
 /// A sketch of a column's values; empty for types that nobody joins or groups by.
 pub fn sketch(array: &ArrayRef) -> Bytes {
+    sketch_of_parts(&[array])
+}
+
+/// Likewise of a column that is given in parts.
+pub(crate) fn sketch_of_parts(parts: &[&ArrayRef]) -> Bytes {
     let Ok(mut sketch) = HllSketch::new(LG_REGISTERS, HllType::Hll4) else { return Bytes::new() };
-    match array.data_type() {
-        DataType::Boolean => return Bytes::new(),
-        DataType::Int16 => add::<Int16Type>(&mut sketch, array, i64::from),
-        DataType::Int32 => add::<Int32Type>(&mut sketch, array, i64::from),
-        DataType::Int64 => add::<Int64Type>(&mut sketch, array, |v| v),
-        DataType::Date32 => add::<Date32Type>(&mut sketch, array, i64::from),
-        DataType::Time64(_) => add::<Time64MicrosecondType>(&mut sketch, array, |v| v),
-        DataType::Timestamp(_, _) => add::<TimestampMicrosecondType>(&mut sketch, array, |v| v),
-        DataType::Decimal128(_, _) => add::<Decimal128Type>(&mut sketch, array, |v| v as i64 ^ (v >> 64) as i64),
-        DataType::Float32 => add::<Float32Type>(&mut sketch, array, |v| i64::from(v.to_bits())),
-        DataType::Float64 => add::<Float64Type>(&mut sketch, array, |v| v.to_bits() as i64),
-        DataType::Utf8View => {
-            let (mut lately, hasher) = (Lately::new(), foldhash::fast::FixedState::default());
-            for value in array.as_string_view().iter().flatten() {
-                if lately.is_new(hasher.hash_one(value)) {
-                    sketch.update(value);
+    for &array in parts {
+        match array.data_type() {
+            DataType::Boolean => return Bytes::new(),
+            DataType::Int16 => add::<Int16Type>(&mut sketch, array, i64::from),
+            DataType::Int32 => add::<Int32Type>(&mut sketch, array, i64::from),
+            DataType::Int64 => add::<Int64Type>(&mut sketch, array, |v| v),
+            DataType::Date32 => add::<Date32Type>(&mut sketch, array, i64::from),
+            DataType::Time64(_) => add::<Time64MicrosecondType>(&mut sketch, array, |v| v),
+            DataType::Timestamp(_, _) => add::<TimestampMicrosecondType>(&mut sketch, array, |v| v),
+            DataType::Decimal128(_, _) => add::<Decimal128Type>(&mut sketch, array, |v| v as i64 ^ (v >> 64) as i64),
+            DataType::Float32 => add::<Float32Type>(&mut sketch, array, |v| i64::from(v.to_bits())),
+            DataType::Float64 => add::<Float64Type>(&mut sketch, array, |v| v.to_bits() as i64),
+            DataType::Utf8View => {
+                let (mut lately, hasher) = (Lately::new(), foldhash::fast::FixedState::default());
+                for value in array.as_string_view().iter().flatten() {
+                    if lately.is_new(hasher.hash_one(value)) {
+                        sketch.update(value);
+                    }
                 }
             }
+            DataType::FixedSizeBinary(_) => array.as_fixed_size_binary().iter().flatten().for_each(|value| sketch.update(value)),
+            DataType::LargeBinary => add_bytes(&mut sketch, array.as_binary::<i64>().iter().flatten().map(number_key)),
+            _ => match range_bytes(array) {
+                Some(ranges) => add_bytes(&mut sketch, ranges.iter().flatten()),
+                None => return Bytes::new(),
+            },
         }
-        DataType::FixedSizeBinary(_) => array.as_fixed_size_binary().iter().flatten().for_each(|value| sketch.update(value)),
-        DataType::LargeBinary => add_bytes(&mut sketch, array.as_binary::<i64>().iter().flatten().map(number_key)),
-        _ => match range_bytes(array) {
-            Some(ranges) => add_bytes(&mut sketch, ranges.iter().flatten()),
-            None => return Bytes::new(),
-        },
     }
     sketch.serialize().into()
 }

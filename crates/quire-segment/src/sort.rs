@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, make_comparator};
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
 use arrow::compute::{LexicographicalComparator, SortColumn, SortOptions, lexsort_to_indices, take_record_batch};
 use quire_types::TableDef;
@@ -54,7 +55,7 @@ fn sorted_prefix(columns: &[ArrayRef]) -> Result<usize, SegmentError> {
         return Ok(columns.len());
     }
     // Neighbours that are equal in all columns so far; the next column decides only for them.
-    let mut tied = BooleanArray::from(vec![true; rows - 1]);
+    let mut tied = BooleanArray::new(BooleanBuffer::new_set(rows - 1), None);
     for (sorted, column) in columns.iter().enumerate() {
         if column.null_count() > 0 {
             return Ok(sorted);

@@ -17,6 +17,7 @@ use quire_types::{
 
 use crate::{EncodeOptions, EncodedSegment, Footer, decode, decode_packed, distinct_estimate, encode, sort_by_clustering, unpack};
 
+mod chunks;
 mod field_ids;
 mod key_hashes;
 mod strips;

@@ -1,17 +1,20 @@
 //! `+ - * /` where Postgres and Arrow differ: integers and floats that overflow are an error, and so is a float divided by
 //! zero; a numeric division gives at least sixteen digits.
 
+use std::ops::BitOrAssign;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Decimal128Array, PrimitiveArray};
+use arrow::buffer::NullBuffer;
 use arrow::compute::kernels::numeric;
-use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, i256};
+use arrow::datatypes::{DataType, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, i256};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::SqlType;
 
 use super::native::{Call, Native, is_decimal, is_float, is_int, plain, sql_error};
 use crate::SqlError;
+use crate::values::exact::words::{Divisor, TENS, multiply_divide, power_of_ten, product, signed};
 use crate::values::with_one_nan;
 
 /// Digits after the point of a quotient whose operands are not known while planning. Postgres takes as many as make sixteen
@@ -20,8 +23,8 @@ const QUOTIENT_SCALE: i8 = 16;
 
 pub(super) fn udfs() -> [ScalarUDF; 5] {
     [
-        Native::udf("quire_add", coerce, sum_type, |call| checked(call, numeric::add)),
-        Native::udf("quire_subtract", coerce, sum_type, |call| checked(call, numeric::sub)),
+        Native::udf("quire_add", coerce, sum_type, add),
+        Native::udf("quire_subtract", coerce, sum_type, subtract),
         Native::udf("quire_multiply", coerce, product_type, multiply),
         Native::udf("quire_divide", coerce, quotient_type, divide),
         // avg(x) is sum(x) over count(x).
@@ -183,6 +186,57 @@ fn division_by_zero() -> datafusion::error::DataFusionError {
     sql_error(SqlError::new("22012", "division by zero"))
 }
 
+/// Applies an operation to all rows without a branch, so that the compiler can use vector instructions. `step` gives the wrapped result, and a
+/// number that is negative if the operation overflowed. That may be in a row that is NULL, so `None` leaves the decision to Arrow's kernel.
+#[inline]
+fn without_branches<T>(call: &Call, step: impl Fn(T::Native, T::Native) -> (T::Native, T::Native)) -> Option<ArrayRef>
+where
+    T: ArrowPrimitiveType<Native: BitOrAssign>,
+{
+    let (left, right) = (call.arrays[0].as_primitive_opt::<T>()?, call.arrays[1].as_primitive_opt::<T>()?);
+    let (rows, zero) = (left.len(), T::Native::default());
+    let (mut results, mut overflows) = (vec![zero; rows], zero);
+    let (out, a, b) = (&mut results[..rows], &left.values()[..rows], &right.values()[..rows]);
+    for row in 0..rows {
+        let (result, overflow) = step(a[row], b[row]);
+        out[row] = result;
+        overflows |= overflow;
+    }
+    if overflows < zero {
+        return None;
+    }
+    Some(Arc::new(PrimitiveArray::<T>::new(results.into(), NullBuffer::union(left.nulls(), right.nulls()))))
+}
+
+/// [`without_branches`] in the operands' type, if they are integers.
+macro_rules! of_integers {
+    ($call:expr, $step:expr) => {
+        match $call.arrays[0].data_type() {
+            DataType::Int16 => without_branches::<Int16Type>($call, $step),
+            DataType::Int32 => without_branches::<Int32Type>($call, $step),
+            DataType::Int64 => without_branches::<Int64Type>($call, $step),
+            _ => None,
+        }
+    };
+}
+
+fn add(call: &Call) -> Result<ArrayRef> {
+    // A sum has overflowed if its sign is that of neither operand.
+    let sums = of_integers!(call, |a, b| {
+        let sum = a.wrapping_add(b);
+        (sum, (a ^ sum) & (b ^ sum))
+    });
+    sums.map_or_else(|| checked(call, numeric::add), Ok)
+}
+
+fn subtract(call: &Call) -> Result<ArrayRef> {
+    let differences = of_integers!(call, |a, b| {
+        let difference = a.wrapping_sub(b);
+        (difference, (a ^ b) & (a ^ difference))
+    });
+    differences.map_or_else(|| checked(call, numeric::sub), Ok)
+}
+
 type Kernel = fn(&dyn arrow::array::Datum, &dyn arrow::array::Datum) -> std::result::Result<ArrayRef, arrow::error::ArrowError>;
 
 fn checked(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
@@ -228,34 +282,20 @@ fn without_underflow(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
 
 fn multiply(call: &Call) -> Result<ArrayRef> {
     if let DataType::Decimal128(precision, scale) = call.returns.data_type() {
-        let excess = |l: i8, r: i8| power_of_ten((l + r - *scale) as u32);
-        return decimals(call, *precision, *scale, |l, r, ls, rs| {
-            rounded(i256::from_i128(l).checked_mul(i256::from_i128(r))?, excess(ls, rs)?)
-        });
+        return multiply_decimals(call.numeric(0), call.numeric(1), *precision, *scale);
     }
-    without_underflow(call, numeric::mul)
+    let products = of_integers!(call, |a, b| {
+        let (product, overflows) = a.overflowing_mul(b);
+        (product, if overflows { -1 } else { 0 })
+    });
+    products.map_or_else(|| without_underflow(call, numeric::mul), Ok)
 }
 
 fn divide(call: &Call) -> Result<ArrayRef> {
     let (left, right) = (&call.arrays[0], &call.arrays[1]);
     match call.returns.data_type() {
         DataType::LargeBinary => super::exact::average(call),
-        DataType::Decimal128(precision, scale) => {
-            let divisors = right.as_primitive::<Decimal128Type>();
-            if (0..divisors.len()).any(|i| divisors.value(i) == 0 && divisors.is_valid(i) && left.is_valid(i)) {
-                return Err(division_by_zero());
-            }
-            decimals(call, *precision, *scale, |l, r, ls, rs| {
-                let up = i32::from(*scale) + i32::from(rs) - i32::from(ls);
-                let (mut l, mut r) = (i256::from_i128(l), i256::from_i128(r));
-                if up >= 0 {
-                    l = l.checked_mul(power_of_ten(up as u32)?)?;
-                } else {
-                    r = r.checked_mul(power_of_ten(up.unsigned_abs())?)?;
-                }
-                if r == i256::ZERO { Some(0) } else { rounded(l, r) }
-            })
-        }
+        DataType::Decimal128(precision, scale) => divide_decimals(call.numeric(0), call.numeric(1), *precision, *scale),
         DataType::Interval(_) => super::intervals::divide(left, &arrow::compute::cast(right, &DataType::Float64)?),
         DataType::Float64 => {
             let (divided, divisors) = (left.as_primitive::<Float64Type>(), right.as_primitive::<Float64Type>());
@@ -280,8 +320,53 @@ fn divide(call: &Call) -> Result<ArrayRef> {
     }
 }
 
-fn power_of_ten(exponent: u32) -> Option<i256> {
-    i256::from_i128(10).checked_pow(exponent)
+fn multiply_decimals(left: &Decimal128Array, right: &Decimal128Array, precision: u8, scale: i8) -> Result<ArrayRef> {
+    let excess = (left.scale() + right.scale() - scale) as usize;
+    if excess == 0 {
+        return decimals(left, right, precision, scale, product);
+    }
+    let power = TENS.get(excess);
+    decimals(left, right, precision, scale, |a, b| scaled(a, b, power?))
+}
+
+fn divide_decimals(left: &Decimal128Array, right: &Decimal128Array, precision: u8, scale: i8) -> Result<ArrayRef> {
+    let divisors: &[i128] = right.values();
+    let mut is_constant = divisors.len() > 1 && divisors[0] != 0;
+    for (row, divisor) in divisors.iter().enumerate() {
+        if *divisor == 0 && right.is_valid(row) && left.is_valid(row) {
+            return Err(division_by_zero());
+        }
+        is_constant &= *divisor == divisors[0];
+    }
+    let up = i32::from(scale) + i32::from(right.scale()) - i32::from(left.scale());
+    let Some(power) = usize::try_from(up).ok().and_then(power_of_ten) else {
+        return decimals(left, right, precision, scale, |a, b| wide_quotient(a, b, up));
+    };
+    if !is_constant {
+        let quotient = |a: i128, b: i128| signed(multiply_divide(a.unsigned_abs(), power, b.unsigned_abs())?, (a < 0) != (b < 0));
+        return decimals(left, right, precision, scale, quotient);
+    }
+    let (divisor, sign) = (Divisor::new(divisors[0].unsigned_abs()), divisors[0].signum());
+    match divisor.div_rem(power) {
+        (factor, 0) => decimals(left, right, precision, scale, move |a, _| product(a, sign * factor as i128)),
+        _ => decimals(left, right, precision, scale, move |a, _| scaled(a, sign * power as i128, &divisor)),
+    }
+}
+
+/// `a * b / divisor`, rounded half away from zero.
+#[inline]
+fn scaled(a: i128, b: i128, divisor: &Divisor) -> Option<i128> {
+    let magnitude = match a.unsigned_abs().checked_mul(b.unsigned_abs()) {
+        Some(dividend) => divisor.rounded(dividend),
+        None => multiply_divide(a.unsigned_abs(), b.unsigned_abs(), divisor.value)?,
+    };
+    signed(magnitude, (a < 0) != (b < 0))
+}
+
+/// `a / b` times 10 to the power of `up`, in 256 bits.
+fn wide_quotient(a: i128, b: i128, up: i32) -> Option<i128> {
+    let (a, b, power) = (i256::from_i128(a), i256::from_i128(b), i256::from_i128(10).checked_pow(up.unsigned_abs())?);
+    if up >= 0 { rounded(a.checked_mul(power)?, b) } else { rounded(a, b.checked_mul(power)?) }
 }
 
 /// The quotient, rounded half away from zero.
@@ -294,17 +379,58 @@ fn rounded(value: i256, divisor: i256) -> Option<i128> {
     quotient.to_i128()?.checked_add(if away { step } else { 0 })
 }
 
-fn decimals(call: &Call, precision: u8, scale: i8, one: impl Fn(i128, i128, i8, i8) -> Option<i128>) -> Result<ArrayRef> {
-    let (left, right) = (call.arrays[0].as_primitive::<Decimal128Type>(), call.arrays[1].as_primitive::<Decimal128Type>());
-    let (left_scale, right_scale) = (left.scale(), right.scale());
-    let limit = 10i128.pow(u32::from(precision));
-    let values = left.iter().zip(right).map(|pair| match pair {
-        (Some(l), Some(r)) => {
-            let value = one(l, r, left_scale, right_scale).filter(|v| v.abs() < limit);
-            value.map(Some).ok_or_else(|| out_of_range(&DataType::Decimal128(precision, scale)))
+/// A column of what `one` makes of each row's unscaled values. It also sees the rows that are NULL, where its `None` is no error.
+#[inline]
+fn decimals(
+    left: &Decimal128Array,
+    right: &Decimal128Array,
+    precision: u8,
+    scale: i8,
+    one: impl Fn(i128, i128) -> Option<i128>,
+) -> Result<ArrayRef> {
+    let (limit, nulls) = (10u128.pow(u32::from(precision)), NullBuffer::union(left.nulls(), right.nulls()));
+    let mut results = Vec::with_capacity(left.len());
+    for (a, b) in left.values().iter().zip(right.values().iter()) {
+        let result = match one(*a, *b) {
+            Some(result) if result.unsigned_abs() < limit => result,
+            _ if nulls.as_ref().is_some_and(|nulls| nulls.is_null(results.len())) => 0,
+            _ => return Err(out_of_range(&DataType::Decimal128(precision, scale))),
+        };
+        results.push(result);
+    }
+    Ok(Arc::new(Decimal128Array::new(results.into(), nulls).with_precision_and_scale(precision, scale)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::datatypes::Decimal128Type;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    fn unscaled() -> impl Strategy<Value = i128> {
+        prop_oneof![(any::<i128>(), 1..128u32).prop_map(|(bits, shift)| bits >> shift), -10..11i128]
+    }
+
+    /// A value, and a NULL in whose slot another value lies.
+    fn column(value: i128, hidden: i128, scale: i8) -> Decimal128Array {
+        Decimal128Array::new(vec![value, hidden].into(), Some(vec![true, false].into())).with_data_type(DataType::Decimal128(38, scale))
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn decimals_calculate_as_in_256_bits(a in unscaled(), b in unscaled(), scale in 0..30i8) {
+            let first = |results: Result<ArrayRef>| results.ok().map(|results| results.as_primitive::<Decimal128Type>().value(0));
+            let fits = |value: &i128| value.unsigned_abs() < 10u128.pow(38);
+            for hidden in [b, 0] {
+                let (left, right) = (column(a, i128::MIN, 2), column(b, hidden, scale));
+                prop_assert_eq!(first(divide_decimals(&left, &right, 38, 16)), wide_quotient(a, b, 14 + i32::from(scale)).filter(fits));
+                let expected = rounded(i256::from_i128(a) * i256::from_i128(b), i256::from_i128(10i128.pow(scale as u32)));
+                prop_assert_eq!(first(multiply_decimals(&left, &right, 38, 2)), expected.filter(fits));
+            }
         }
-        _ => Ok(None),
-    });
-    let out: Decimal128Array = values.collect::<Result<Vec<_>>>()?.into();
-    Ok(Arc::new(out.with_precision_and_scale(precision, scale)?))
+    }
 }

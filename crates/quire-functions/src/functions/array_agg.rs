@@ -1,6 +1,8 @@
 //! `array_agg`: of arrays it makes one with a dimension more, where the planner's would be a list of lists.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray};
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -17,13 +19,20 @@ use super::native::sql_error;
 use crate::SqlError;
 use crate::values::{Arrays, Shape};
 
+const ONCE: &str = "quire_array_agg_once";
+
 pub(super) fn array_agg() -> AggregateUDF {
-    AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), once: false })
+    AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "array_agg" })
 }
 
 /// The same, with one of the rows that are equal in its ORDER BY: DISTINCT of values that compare by keys, or have become something else.
 pub fn array_agg_once() -> Arc<AggregateUDF> {
-    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), once: true }))
+    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: ONCE }))
+}
+
+/// `array_agg` for a reader that does not care about the order of the items. The planner keeps no order of rows for it.
+pub fn array_agg_unordered() -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "quire_array_agg_unordered" }))
 }
 
 /// The function's accumulator. The planner turns an aggregate round to use the order that rows have; with DISTINCT the values are sorted
@@ -39,12 +48,12 @@ pub(super) fn in_asked_order(function: &AggregateUDF, args: AccumulatorArgs) -> 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ArrayAgg {
     function: Arc<AggregateUDF>,
-    once: bool,
+    name: &'static str,
 }
 
 impl ArrayAgg {
     fn in_order(&self, args: &AccumulatorArgs) -> Result<Option<InOrder>> {
-        match (is_ordered(args), self.once) {
+        match (is_ordered(args), self.name == ONCE) {
             (true, true) => InOrder::once(args).map(Some),
             (true, false) => InOrder::new(args, None).map(Some),
             (false, true) => Err(sql_error(SqlError::internal("different rows are told by their order"))),
@@ -55,7 +64,7 @@ impl ArrayAgg {
 
 impl AggregateUDFImpl for ArrayAgg {
     fn name(&self) -> &str {
-        if self.once { "quire_array_agg_once" } else { self.function.name() }
+        self.name
     }
 
     fn signature(&self) -> &Signature {
@@ -84,13 +93,13 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if let Some(rows) = self.in_order(&args)? {
-            return Ok(Box::new(Gathering { inner: Box::new(OneGroup::of(rows)) }));
+            return Ok(Box::new(Gathering { size: Size::default(), inner: Box::new(OneGroup::of(rows)) }));
         }
-        Ok(Box::new(Gathering { inner: in_asked_order(&self.function, args)? }))
+        Ok(Box::new(Gathering { size: Size::default(), inner: in_asked_order(&self.function, args)? }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Gathering { inner: self.function.create_sliding_accumulator(args)? }))
+        Ok(Box::new(Gathering { size: Size::default(), inner: self.function.create_sliding_accumulator(args)? }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
@@ -99,7 +108,7 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let inner = if let Some(rows) = self.in_order(&args)? { Box::new(rows) } else { self.function.create_groups_accumulator(args)? };
-        Ok(Box::new(GatheringGroups { inner }))
+        Ok(Box::new(GatheringGroups { size: Size::default(), inner }))
     }
 
     /// Its accumulators sort: nobody has to before them.
@@ -114,7 +123,7 @@ impl AggregateUDFImpl for ArrayAgg {
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
             ReversedUDAF::Reversed(function) => {
-                ReversedUDAF::Reversed(Arc::new(AggregateUDF::from(ArrayAgg { function, once: self.once })))
+                ReversedUDAF::Reversed(Arc::new(AggregateUDF::from(ArrayAgg { function, name: self.name })))
             }
             other => other,
         }
@@ -125,13 +134,37 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 }
 
+/// An accumulator's memory, which is asked for after each batch. DataFusion's accumulators look at all their batches to measure it, so they
+/// are measured only when they may have grown by an eighth.
+#[derive(Debug, Default)]
+struct Size {
+    measured: AtomicUsize,
+    added: AtomicUsize,
+}
+
+impl Size {
+    fn add(&mut self, values: &[ArrayRef]) {
+        *self.added.get_mut() += values.iter().map(|column| column.get_array_memory_size()).sum::<usize>();
+    }
+
+    fn get(&self, measure: impl FnOnce() -> usize) -> usize {
+        if 8 * self.added.load(Relaxed) >= self.measured.load(Relaxed) {
+            self.measured.store(measure(), Relaxed);
+            self.added.store(0, Relaxed);
+        }
+        self.measured.load(Relaxed) + self.added.load(Relaxed)
+    }
+}
+
 #[derive(Debug)]
 struct Gathering {
+    size: Size,
     inner: Box<dyn Accumulator>,
 }
 
 impl Accumulator for Gathering {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        self.size.add(values);
         self.inner.update_batch(values)
     }
 
@@ -143,7 +176,7 @@ impl Accumulator for Gathering {
     }
 
     fn size(&self) -> usize {
-        self.inner.size()
+        self.size.get(|| self.inner.size())
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
@@ -151,6 +184,7 @@ impl Accumulator for Gathering {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        self.size.add(states);
         self.inner.merge_batch(states)
     }
 
@@ -164,6 +198,7 @@ impl Accumulator for Gathering {
 }
 
 struct GatheringGroups {
+    size: Size,
     inner: Box<dyn GroupsAccumulator>,
 }
 
@@ -175,18 +210,22 @@ impl GroupsAccumulator for GatheringGroups {
         opt_filter: Option<&BooleanArray>,
         total_num_groups: usize,
     ) -> Result<()> {
+        self.size.add(values);
         self.inner.update_batch(values, group_indices, opt_filter, total_num_groups)
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
+        self.size = Size::default();
         Ok(Arc::new(whole(self.inner.evaluate(emit_to)?.as_list::<i32>())?))
     }
 
     fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
+        self.size = Size::default();
         self.inner.state(emit_to)
     }
 
     fn merge_batch(&mut self, values: &[ArrayRef], group_indices: &[usize], total_num_groups: usize) -> Result<()> {
+        self.size.add(values);
         self.inner.merge_batch(values, group_indices, total_num_groups)
     }
 
@@ -195,7 +234,7 @@ impl GroupsAccumulator for GatheringGroups {
     }
 
     fn size(&self) -> usize {
-        self.inner.size()
+        self.size.get(|| self.inner.size())
     }
 }
 

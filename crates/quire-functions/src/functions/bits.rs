@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue};
+use datafusion::common::Result;
 use datafusion::functions_aggregate::bit_and_or_xor::{bit_and_udaf, bit_or_udaf, bit_xor_udaf};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ScalarUDF, Signature, Volatility};
@@ -13,6 +13,7 @@ use quire_types::SqlType;
 
 use super::column_builders::{Row, int4s, int8s};
 use super::distinct_rows;
+use super::fold::{Fold, Rows, grouped, single};
 use super::native::{Call, no_function, sql_error};
 use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
 use crate::SqlError;
@@ -188,57 +189,71 @@ impl AggregateUDFImpl for Bitwise {
         if !args.return_field.data_type().is_string() {
             return distinct_rows::accumulator(&args, self.inner.accumulator(AccumulatorArgs { is_distinct: false, ..args.clone() })?);
         }
-        let operation = match self.name() {
-            "bit_and" => "AND",
-            "bit_or" => "OR",
-            _ => "XOR",
-        };
-        distinct_rows::accumulator(&args, Box::new(JoinedBits { operation, found: None }))
+        distinct_rows::accumulator(&args, single(JoinedBits::of(self.name())))
     }
 
-    fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        !args.is_distinct && !args.return_field.data_type().is_string() && self.inner.groups_accumulator_supported(args)
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        self.inner.create_groups_accumulator(args)
+        let of_all = match args.return_field.data_type().is_string() {
+            true => grouped(JoinedBits::of(self.name())),
+            false => self.inner.create_groups_accumulator(AccumulatorArgs { is_distinct: false, ..args.clone() })?,
+        };
+        distinct_rows::groups_accumulator(&args, of_all)
     }
 }
 
 #[derive(Debug)]
 struct JoinedBits {
     operation: &'static str,
-    found: Option<String>,
 }
 
-impl Accumulator for JoinedBits {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+impl JoinedBits {
+    fn of(function: &str) -> JoinedBits {
+        let operation = match function {
+            "bit_and" => "AND",
+            "bit_or" => "OR",
+            _ => "XOR",
+        };
+        JoinedBits { operation }
+    }
+}
+
+impl Fold for JoinedBits {
+    type State = Option<String>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = cast(&values[0], &DataType::Utf8View)?;
-        for bits in values.as_string_view().iter().flatten() {
+        let values = values.as_string_view();
+        rows.each(values.nulls(), |found, row| {
+            let bits = values.value(row);
             if !bits.bytes().all(|digit| matches!(digit, b'0' | b'1')) {
                 return Err(sql_error(SqlError::new("42883", "bits are joined, and no text")));
             }
-            self.found = match self.found.take() {
+            *found = match found.take() {
                 None => Some(bits.to_string()),
                 Some(found) => joined(&found, bits, self.operation).map_err(sql_error)?,
             };
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Utf8View(self.found.clone()))
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        self.update(partial, rows)
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.found.as_ref().map_or(0, String::capacity)
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        Ok(vec![Arc::new(states.iter().map(|bits| bits.as_deref()).collect::<StringViewArray>())])
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![self.evaluate()?])
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(self.partial(states)?.remove(0))
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.update_batch(states)
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.as_ref().map_or(0, String::capacity)
     }
 }

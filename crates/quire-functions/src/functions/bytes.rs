@@ -11,7 +11,7 @@ use quire_types::SqlType;
 use super::bits;
 use super::column_builders::{Row, int4s};
 use super::native::Call;
-use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
+use super::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
 use super::result_limits::VALUE_BYTES_MAX;
 use crate::{SqlError, values};
 
@@ -58,7 +58,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "md5",
             vec![
-                form(&[Text], Gives::Is(Text), |call| {
+                costly(&[Text], Gives::Is(Text), |call| {
                     call.texts(each1(call.text(0), |text| Ok(Some(hex::encode(md5::Md5::digest(text.as_bytes()))))))
                 }),
                 form(&[Bytea], Gives::Is(Text), |call| {

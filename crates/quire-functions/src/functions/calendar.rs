@@ -4,7 +4,7 @@ use arrow::datatypes::IntervalMonthDayNano;
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::values::datetime::{Zone, civil_from_days, days_from_civil, local_to_utc, utc_to_local};
+use crate::values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, utc_to_local};
 
 pub(super) const SECOND: i64 = 1_000_000;
 pub(super) const HOUR: i64 = 3600 * SECOND;
@@ -95,11 +95,13 @@ impl Civil {
     }
 
     /// Dates go on where moments end.
+    #[inline]
     pub(super) fn of_day(days: i64) -> Civil {
         let (year, month, day) = civil_from_days(days);
         Civil { year, month: month.into(), day: day.into(), time: 0 }
     }
 
+    #[inline]
     pub(super) fn days(self) -> i64 {
         days_from_civil(self.year, self.month as u32, self.day as u32)
     }
@@ -111,7 +113,7 @@ impl Civil {
 
     /// 0 for Sunday.
     pub(super) fn day_of_week(self) -> i64 {
-        (self.days() + 4).rem_euclid(7)
+        day_of_week(self.days())
     }
 
     pub(super) fn day_of_year(self) -> i64 {
@@ -127,15 +129,23 @@ impl Civil {
     }
 }
 
+/// The weekday of a day since 1970: 0 for Sunday.
+#[inline]
+pub(super) fn day_of_week(days: i64) -> i64 {
+    (days + 4).rem_euclid(7)
+}
+
 pub(super) fn days_in_month(year: i64, month: i64) -> i64 {
     let (next_year, next) = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
     days_from_civil(next_year, next as u32, 1) - days_from_civil(year, month as u32, 1)
 }
 
+#[inline]
 pub(super) fn is_infinite(micros: i64) -> bool {
     micros == i64::MAX || micros == i64::MIN
 }
 
+#[inline]
 pub(super) fn is_infinite_date(days: i32) -> bool {
     days == i32::MAX || days == i32::MIN
 }
@@ -175,28 +185,44 @@ pub(super) fn to_utc(micros: i64, zone: &str) -> Result<i64, SqlError> {
     local_to_utc(micros, zone).ok_or_else(|| unknown_zone(zone))
 }
 
+/// The same conversions for many values in one zone.
+impl Offsets<'_> {
+    #[inline(always)]
+    pub(super) fn local(&mut self, micros: i64) -> Result<i64, SqlError> {
+        self.checked_local(micros).ok_or_else(|| unknown_zone(self.name()))
+    }
+
+    #[inline(always)]
+    pub(super) fn utc(&mut self, micros: i64) -> Result<i64, SqlError> {
+        self.checked_utc(micros).ok_or_else(|| unknown_zone(self.name()))
+    }
+}
+
 /// A local time moved by an interval: months first, where a day past the month's end becomes its last, then days, then time.
 pub(super) fn add_interval(micros: i64, span: IntervalMonthDayNano) -> Option<i64> {
     if is_infinite(micros) {
         return Some(micros);
     }
-    let mut civil = Civil::of(micros);
+    let mut day = micros.div_euclid(DAY);
     if span.months != 0 {
+        let mut civil = Civil::of_day(day);
         let months = civil.year.checked_mul(12)?.checked_add(civil.month - 1)?.checked_add(span.months.into())?;
         (civil.year, civil.month) = (months.div_euclid(12), months.rem_euclid(12) + 1);
         civil.day = civil.day.min(days_in_month(civil.year, civil.month));
+        day = civil.days();
     }
-    let day = civil.days().checked_add(span.days.into())?;
-    day.checked_mul(DAY)?.checked_add(civil.time)?.checked_add(span.nanoseconds / 1000)
+    day.checked_add(span.days.into())?.checked_mul(DAY)?.checked_add(micros.rem_euclid(DAY))?.checked_add(span.nanoseconds / 1000)
 }
 
 /// A moment moved by an interval, where months and days are those of a zone.
-pub(super) fn add_interval_in(micros: i64, span: IntervalMonthDayNano, zone: &str) -> Result<i64, SqlError> {
+#[inline]
+pub(super) fn add_interval_in(micros: i64, span: IntervalMonthDayNano, zone: &mut Offsets) -> Result<i64, SqlError> {
     let range = || out_of_range(SqlType::Timestamptz);
     let mut moment = micros;
     if span.months != 0 || span.days != 0 {
         let days = IntervalMonthDayNano::new(span.months, span.days, 0);
-        moment = to_utc(add_interval(to_local(moment, zone)?, days).ok_or_else(range)?, zone)?;
+        let local = add_interval(zone.local(moment)?, days).ok_or_else(range)?;
+        moment = zone.utc(local)?;
     }
     if is_infinite(moment) { Ok(moment) } else { moment.checked_add(span.nanoseconds / 1000).ok_or_else(range) }
 }

@@ -9,9 +9,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{
-    Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, LargeBinaryBuilder, ListArray, PrimitiveArray, StructArray,
-};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, ListArray, PrimitiveArray, StructArray};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
@@ -72,19 +70,14 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
         }
         DataType::LargeBinary => {
             let values = array.as_binary::<i64>();
-            let mut out = LargeBinaryBuilder::with_capacity(values.len(), values.value_data().len());
-            let mut bytes = vec![];
+            let mut column = exact::Column::with_capacity(values.len());
             for value in values {
-                bytes.clear();
                 match value {
-                    Some(value) => {
-                        exact::canonical(value, &mut bytes);
-                        out.append_value(&bytes);
-                    }
-                    None => out.append_null(),
+                    Some(value) => column.push_canonical(value),
+                    None => column.push_null(),
                 }
             }
-            Arc::new(out.finish())
+            column.finish()
         }
         ty if has_twin_items(ty) => {
             let (item, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();

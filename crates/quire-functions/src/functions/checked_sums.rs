@@ -6,12 +6,12 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Decimal128Type};
-use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::NullState;
 
+use super::fold::{Fold, Rows, left_out, lists};
 use super::native::sql_error;
 use crate::SqlError;
 
@@ -20,13 +20,14 @@ pub(super) fn may_overflow(sum: &DataType) -> bool {
     matches!(sum, DataType::Decimal128(DECIMAL128_MAX_PRECISION, _))
 }
 
-fn overflow() -> DataFusionError {
+/// 22003, for a sum of numerics that has outgrown 128 bits.
+pub fn sum_overflow() -> DataFusionError {
     let error = SqlError::new("22003", "value overflows numeric format").with_detail("A sum of such numerics has at most 38 digits.");
     sql_error(error.with_hint("Cast what is added up to numeric(1000, s)."))
 }
 
 fn added(sum: i128, mut values: impl Iterator<Item = i128>) -> Result<i128> {
-    values.try_fold(sum, i128::checked_add).ok_or_else(overflow)
+    values.try_fold(sum, i128::checked_add).ok_or_else(sum_overflow)
 }
 
 /// One sum, also of a frame that moves.
@@ -57,7 +58,7 @@ impl Accumulator for Total {
     fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         let values = values[0].as_primitive::<Decimal128Type>();
         self.count -= values.len() - values.null_count();
-        self.sum = values.iter().flatten().try_fold(self.sum, i128::checked_sub).ok_or_else(overflow)?;
+        self.sum = values.iter().flatten().try_fold(self.sum, i128::checked_sub).ok_or_else(sum_overflow)?;
         Ok(())
     }
 
@@ -82,41 +83,42 @@ impl Accumulator for Total {
     }
 }
 
-/// `sum(DISTINCT x)`
+/// `sum(DISTINCT x)`, with the type of the sum.
 #[derive(Debug)]
-pub(super) struct Different {
-    ty: DataType,
-    values: HashSet<i128>,
-}
+pub(super) struct Different(pub(super) DataType);
 
-impl Different {
-    pub(super) fn new(ty: &DataType) -> Different {
-        Different { ty: ty.clone(), values: HashSet::new() }
-    }
-}
+impl Fold for Different {
+    type State = HashSet<i128>;
 
-impl Accumulator for Different {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.values.extend(values[0].as_primitive::<Decimal128Type>().iter().flatten());
-        Ok(())
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_primitive::<Decimal128Type>();
+        rows.each(values.nulls(), |seen, row| {
+            seen.insert(values.value(row));
+            Ok(())
+        })
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        let sum = added(0, self.values.iter().copied())?;
-        ScalarValue::new_primitive::<Decimal128Type>((!self.values.is_empty()).then_some(sum), &self.ty)
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let sets = partial[0].as_list::<i32>();
+        rows.each(sets.nulls(), |seen, row| {
+            seen.extend(sets.value(row).as_primitive::<Decimal128Type>().iter().flatten());
+            Ok(())
+        })
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.values.capacity() * size_of::<i128>()
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let values = Decimal128Array::from_iter_values(states.iter().flatten().copied()).with_data_type(self.0.clone());
+        Ok(vec![lists(states.iter().map(HashSet::len).collect(), Arc::new(values))?])
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let values = Decimal128Array::from_iter_values(self.values.iter().copied()).with_data_type(self.ty.clone());
-        Ok(vec![SingleRowListArrayBuilder::new(Arc::new(values)).build_list_scalar()])
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let sums = states.iter().map(|seen| (!seen.is_empty()).then(|| added(0, seen.iter().copied())).transpose());
+        Ok(Arc::new(sums.collect::<Result<Decimal128Array>>()?.with_data_type(self.0.clone())))
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        states[0].as_list::<i32>().iter().flatten().try_for_each(|values| self.update_batch(&[values]))
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.capacity() * size_of::<i128>()
     }
 }
 
@@ -144,7 +146,7 @@ impl GroupsAccumulator for Totals {
                 None => has_overflown = true,
             }
         });
-        if has_overflown { Err(overflow()) } else { Ok(()) }
+        if has_overflown { Err(sum_overflow()) } else { Ok(()) }
     }
 
     fn evaluate(&mut self, emit: EmitTo) -> Result<ArrayRef> {
@@ -162,7 +164,7 @@ impl GroupsAccumulator for Totals {
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
         let values = values[0].as_primitive::<Decimal128Type>();
-        let passed = filter.and_then(|filter| NullBuffer::union(Some(&filter.values().clone().into()), filter.nulls()));
+        let passed = filter.and_then(left_out);
         let sums = Decimal128Array::new(values.values().clone(), NullBuffer::union(values.nulls(), passed.as_ref()));
         Ok(vec![Arc::new(sums.with_data_type(self.ty.clone()))])
     }

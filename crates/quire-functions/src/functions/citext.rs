@@ -6,13 +6,14 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewArray, StringViewBuilder};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue};
+use datafusion::common::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Expr, ScalarUDF, Signature, Volatility};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Expr, GroupsAccumulator, ScalarUDF, Signature, Volatility};
 use quire_types::SqlType;
 use regex::{NoExpand, Regex, RegexBuilder};
 
 use super::arrays::arrays_of;
+use super::fold::{Fold, Rows, grouped, single};
 use super::native::{Call, plain};
 use super::overloads::{Function, Gives, Kind, each3, form};
 use crate::SqlError;
@@ -114,44 +115,54 @@ impl AggregateUDFImpl for Extreme {
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(ExtremeValue { greatest: self.greatest, found: None }))
+        Ok(single(ExtremeValue { greatest: self.greatest }))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(grouped(ExtremeValue { greatest: self.greatest }))
     }
 }
 
-/// The value that is furthest so far, after its key.
 #[derive(Debug)]
 struct ExtremeValue {
     greatest: bool,
-    found: Option<(String, String)>,
 }
 
-impl Accumulator for ExtremeValue {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+impl Fold for ExtremeValue {
+    /// The value that is furthest so far, after its key.
+    type State = Option<(String, String)>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = cast(&values[0], &DataType::Utf8View)?;
-        for value in values.as_string_view().iter().flatten() {
-            let key = without_case(value);
+        let values = values.as_string_view();
+        rows.each(values.nulls(), |found, row| {
+            let key = without_case(values.value(row));
             // Of equal ones it is the last.
-            let is_as_far = |found: &(String, String)| if self.greatest { key >= found.0 } else { key <= found.0 };
-            if self.found.as_ref().is_none_or(is_as_far) {
-                self.found = Some((key, value.to_string()));
+            if found.as_ref().is_none_or(|found| if self.greatest { key >= found.0 } else { key <= found.0 }) {
+                *found = Some((key, values.value(row).to_string()));
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Utf8View(self.found.as_ref().map(|(_, value)| value.clone())))
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        self.update(partial, rows)
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.found.as_ref().map_or(0, |(key, value)| key.capacity() + value.capacity())
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        Ok(vec![Arc::new(states.iter().map(|found| found.as_ref().map(|(_, value)| value.as_str())).collect::<StringViewArray>())])
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![self.evaluate()?])
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(self.partial(states)?.remove(0))
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.update_batch(states)
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.as_ref().map_or(0, |(key, value)| key.capacity() + value.capacity())
     }
 }

@@ -1,9 +1,14 @@
-//! Days that are counted: `date + integer`, `date - integer` and `date - date`.
+//! Days that are counted: `date + integer`, `date - integer`, `date - date`, and timestamps that move by a constant interval.
 
-use datafusion::logical_expr::ScalarUDF;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, TimestampMicrosecondArray};
+use arrow::datatypes::TimestampMicrosecondType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{ColumnarValue, ScalarUDF};
 use quire_types::SqlType;
 
-use super::calendar::{JULIAN_EPOCH, is_infinite_date, out_of_range};
+use super::calendar::{JULIAN_EPOCH, add_interval, is_infinite_date, out_of_range};
 use super::column_builders::{Row, dates, int4s};
 use super::overloads::{Form, Function, Gives, Kind, each2, form};
 use crate::SqlError;
@@ -18,6 +23,11 @@ pub const EARLIER_DAY: &str = "quire_earlier_day";
 /// Postgres' first day and the one behind its last, counted from 1970.
 const FIRST: i64 = -JULIAN_EPOCH;
 const END: i64 = 2_147_483_494 - JULIAN_EPOCH;
+
+/// Arrow's calendar ends about 260,000 years from 1970. These bounds are 146,000, 25,000 and 25,000 years, so no sum within them leaves it.
+const ORDINARY_MICROS_MAX: u64 = 1 << 62;
+const ORDINARY_MONTHS_MAX: u32 = 300_000;
+const ORDINARY_DAYS_MAX: u32 = 9_000_000;
 
 pub(super) fn operators() -> [ScalarUDF; 2] {
     [
@@ -48,10 +58,60 @@ pub(super) fn between() -> Form {
     })
 }
 
+#[inline]
 fn moved(day: i32, count: Option<i64>) -> Row<i32> {
     if is_infinite_date(day) {
         return Ok(Some(day));
     }
     let moved = count.and_then(|count| i64::from(day).checked_add(count)).filter(|day| (FIRST..END).contains(day));
     moved.and_then(|day| i32::try_from(day).ok()).map(Some).ok_or_else(|| out_of_range(SqlType::Date))
+}
+
+/// A column of timestamps without a zone, plus or minus a constant interval. `None` for other arguments and for extreme values, which are
+/// left to Arrow's kernel: it gives the same sums, but converts each row to a date and time.
+pub fn moved_timestamps(args: &[ColumnarValue], is_back: bool) -> Option<ArrayRef> {
+    let [ColumnarValue::Array(column), ColumnarValue::Scalar(ScalarValue::IntervalMonthDayNano(Some(span)))] = args else { return None };
+    let moments = column.as_primitive_opt::<TimestampMicrosecondType>().filter(|moments| moments.timezone().is_none())?;
+    let span = if is_back { span.checked_neg()? } else { *span };
+    if span.months.unsigned_abs() > ORDINARY_MONTHS_MAX || span.days.unsigned_abs() > ORDINARY_DAYS_MAX || span.nanoseconds % 1000 != 0 {
+        return None;
+    }
+    // Without months every value moves equally far.
+    let distance = add_interval(0, span)?;
+    let mut values = moments.values().to_vec();
+    for value in &mut values {
+        if value.unsigned_abs() > ORDINARY_MICROS_MAX {
+            return None;
+        }
+        *value = if span.months == 0 { *value + distance } else { add_interval(*value, span)? };
+    }
+    Some(Arc::new(TimestampMicrosecondArray::new(values.into(), column.nulls().cloned())))
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::compute::kernels::numeric::{add, sub};
+    use proptest::prelude::*;
+
+    use super::{Arc, ArrayRef, ColumnarValue, ScalarValue, TimestampMicrosecondArray, moved_timestamps};
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(63), ..ProptestConfig::default() })]
+
+        #[test]
+        fn timestamps_move_as_by_arrows_kernel(
+            moments in prop::collection::vec(prop::option::weighted(0.9, -(1i64 << 62)..(1i64 << 62)), 1..40),
+            months in prop::option::of(-300_000i32..300_000),
+            days in -9_000_000i32..9_000_000,
+            nanos in any::<i64>(),
+            is_back in any::<bool>(),
+        ) {
+            let span = ScalarValue::new_interval_mdn(months.unwrap_or(0), days, nanos / 1000 * 1000);
+            let spans = span.to_array_of_size(moments.len()).expect("a column");
+            let moments: ArrayRef = Arc::new(TimestampMicrosecondArray::from(moments));
+            let expected = if is_back { sub(&moments, &spans) } else { add(&moments, &spans) };
+            let moved = moved_timestamps(&[ColumnarValue::Array(moments), ColumnarValue::Scalar(span)], is_back);
+            assert_eq!(moved, Some(expected.expect("a sum within the calendar")));
+        }
+    }
 }

@@ -8,14 +8,17 @@ use quire_types::SqlType;
 
 use super::calendar::{
     Civil, DAY, add_interval, add_interval_in, at_zone, days_in_month, is_infinite, is_infinite_date, out_of_range, to_local, to_utc,
+    unknown_zone,
 };
 use super::column_builders::{Row, bools, dates, intervals, times, timestamps, timestamptzs};
 use super::date_arithmetic;
 use super::extract::age;
 use super::native::Call;
 use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
+use super::prepared::Prepared;
 use super::zoned_times;
 use crate::SqlError;
+use crate::values::datetime::Offsets;
 use crate::values::seconds::{rounded_moment, rounded_span, rounded_time};
 
 use Kind::{Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
@@ -35,18 +38,8 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 /// What `timestamp - timestamp`, `date + time` and `timestamptz + interval` are planned as.
 pub(super) fn operators() -> [ScalarUDF; 4] {
     let moved = |name, run| Function::of(name, Volatility::Stable, vec![form(&[Timestamptz, Interval], Gives::Is(Timestamptz), run)]);
-    let plus = moved(MOMENT_PLUS, |call| {
-        timestamptzs(each2(call.micros(0), call.interval(1), |at, span| add_interval_in(at, span, call.zone).map(Some)))
-    });
-    let minus = moved(MOMENT_MINUS, |call| {
-        timestamptzs(each2(call.micros(0), call.interval(1), |at, span| {
-            let back = || {
-                let nanoseconds = span.nanoseconds.checked_neg()?;
-                Some(IntervalMonthDayNano::new(span.months.checked_neg()?, span.days.checked_neg()?, nanoseconds))
-            };
-            add_interval_in(at, back().ok_or_else(|| SqlError::new("22008", "interval out of range"))?, call.zone).map(Some)
-        }))
-    });
+    let plus = moved(MOMENT_PLUS, |call| moved_moments(call, false));
+    let minus = moved(MOMENT_MINUS, |call| moved_moments(call, true));
     let subtract = Function::udf(
         SUBTRACT,
         vec![
@@ -73,6 +66,16 @@ pub(super) fn operators() -> [ScalarUDF; 4] {
     [subtract, at_time, plus, minus]
 }
 
+fn moved_moments(call: &Call, is_back: bool) -> Result<ArrayRef> {
+    let (moments, spans, mut zone) = (call.micros(0), call.interval(1), Offsets::of(call.zone));
+    timestamptzs(call.strict(|row| {
+        let span = if is_back { spans.value(row).checked_neg() } else { Some(spans.value(row)) };
+        let span = span.ok_or_else(|| SqlError::new("22008", "interval out of range"))?;
+        Ok(Some(add_interval_in(moments.value(row), span, &mut zone)?))
+    }))
+}
+
+#[inline]
 fn between(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
     if is_infinite(later) || is_infinite(earlier) {
         return Err(SqlError::new("22008", "cannot subtract infinite timestamps"));
@@ -182,6 +185,7 @@ fn justify_interval(months: i128, days: i128, micros: i128) -> (i128, i128, i128
     (months, days, micros)
 }
 
+#[inline]
 fn bin(stride: IntervalMonthDayNano, source: i64, origin: i64) -> Row<i64> {
     if is_infinite(source) {
         return Ok(Some(source));
@@ -314,16 +318,8 @@ fn zones() -> Vec<ScalarUDF> {
     vec![Function::udf(
         "timezone",
         vec![
-            form(&[Text, Timestamptz], Gives::Is(Timestamp), |call| {
-                timestamps(each2(call.text(0), call.micros(1), |zone, at| {
-                    to_local(at, &at_zone(zone)).map(Some).map_err(|e| named(e, zone))
-                }))
-            }),
-            form(&[Text, Timestamp], Gives::Is(Timestamptz), |call| {
-                timestamptzs(each2(call.text(0), call.micros(1), |zone, at| {
-                    to_utc(at, &at_zone(zone)).map(Some).map_err(|e| named(e, zone))
-                }))
-            }),
+            form(&[Text, Timestamptz], Gives::Is(Timestamp), |call| timestamps(at_time_zone(call, Offsets::checked_local))),
+            form(&[Text, Timestamp], Gives::Is(Timestamptz), |call| timestamptzs(at_time_zone(call, Offsets::checked_utc))),
             form(&[Interval, Timestamptz], Gives::Is(Timestamp), |call| {
                 timestamps(each2(call.interval(0), call.micros(1), |span, at| {
                     let moved = at.checked_add(span_zone(span)?);
@@ -342,9 +338,14 @@ fn zones() -> Vec<ScalarUDF> {
     )]
 }
 
-/// The error with the zone as it was written.
-fn named(error: SqlError, zone: &str) -> SqlError {
-    if error.code == "22023" { super::calendar::unknown_zone(zone) } else { error }
+/// Converts the second argument to or from the zone that the first names. An error has the zone as it was written.
+fn at_time_zone(call: &Call, convert: fn(&mut Offsets<'static>, i64) -> Option<i64>) -> impl Iterator<Item = Row<i64>> {
+    let (names, moments) = (call.text(0), call.micros(1));
+    let mut zones = Prepared::<Offsets>::new(names);
+    call.strict(move |row| {
+        let zone = zones.at(row, |name| Ok(Offsets::of(at_zone(name))))?;
+        convert(zone, moments.value(row)).map(Some).ok_or_else(|| unknown_zone(names.value(row)))
+    })
 }
 
 fn predicates() -> Vec<ScalarUDF> {
@@ -428,7 +429,7 @@ fn moments_overlap(call: &Call) -> Result<ArrayRef> {
         let Some(from) = start(i - 1, row).filter(|_| spans.is_valid(row)) else { return Ok(None) };
         let span = spans.value(row);
         if zoned {
-            return add_interval_in(from, span, call.zone).map(Some);
+            return add_interval_in(from, span, &mut Offsets::of(call.zone)).map(Some);
         }
         add_interval(from, span).map(Some).ok_or_else(|| out_of_range(SqlType::Timestamp))
     };

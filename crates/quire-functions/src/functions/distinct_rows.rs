@@ -3,24 +3,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, LargeBinaryArray, new_empty_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, LargeBinaryArray, new_empty_array};
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, FieldRef};
-use arrow::row::{RowConverter, SortField};
+use arrow::row::{RowConverter, Rows as Encoded, SortField};
 use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature};
+use quire_types::list_items;
 
 use super::compared_keys::equal_by;
+use super::fold::{Fold, Rows, grouped, lists};
 use super::interval_sums::lengths_of_addends;
 
 /// What a row takes in the set beside its bytes.
 const ROW_BYTES: usize = 80;
+/// What a set takes with its first row: a node of the tree has room for eleven.
+const NODE_BYTES: usize = 368;
 
 /// The accumulator of a call, which may say DISTINCT, given that of all rows.
 pub(super) fn accumulator(args: &AccumulatorArgs, of_all: Box<dyn Accumulator>) -> Result<Box<dyn Accumulator>> {
-    if args.is_distinct { DistinctRows::before(of_all, args.expr_fields, SortOptions::default(), equal_by) } else { Ok(of_all) }
+    if !args.is_distinct {
+        return Ok(of_all);
+    }
+    Ok(DistinctRows::before(of_all, Format::new(args.expr_fields, SortOptions::default(), equal_by)?))
+}
+
+/// The same for many groups.
+pub(super) fn groups_accumulator(args: &AccumulatorArgs, of_all: Box<dyn GroupsAccumulator>) -> Result<Box<dyn GroupsAccumulator>> {
+    if !args.is_distinct {
+        return Ok(of_all);
+    }
+    Ok(grouped(DistinctGroups { of_all, format: Format::new(args.expr_fields, SortOptions::default(), equal_by)? }))
 }
 
 /// Its partial results, if the call says DISTINCT.
@@ -82,45 +97,51 @@ impl AggregateUDFImpl for OfDistinct {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        let fields = args.expr_fields;
+        let format = self.format(&args)?;
+        Ok(DistinctRows::before(self.function.accumulator(args)?, format))
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
+        self.function.groups_accumulator_supported(args)
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(grouped(DistinctGroups { format: self.format(&args)?, of_all: self.function.create_groups_accumulator(args)? }))
+    }
+}
+
+impl OfDistinct {
+    fn format(&self, args: &AccumulatorArgs) -> Result<Format> {
         let key: Key = if self.takes_intervals { |_, addends| Ok(lengths_of_addends(addends)) } else { equal_by };
-        DistinctRows::before(self.function.accumulator(args)?, fields, self.order, key)
+        Format::new(args.expr_fields, self.order, key)
     }
 }
 
 /// What tells whether two values of an argument are equal.
 type Key = fn(&Field, &ArrayRef) -> Result<ArrayRef>;
 
+/// Turns the arguments of rows into bytes, and back.
 #[derive(Debug)]
-struct DistinctRows {
-    of_all: Box<dyn Accumulator>,
+struct Format {
     fields: Vec<FieldRef>,
     key: Key,
     keys: RowConverter,
     values: RowConverter,
-    /// By their keys.
-    rows: BTreeMap<Box<[u8]>, Box<[u8]>>,
-    /// The keys of those that it has had: a window asks for its result again and again.
-    given: BTreeSet<Box<[u8]>>,
-    bytes: usize,
 }
 
-impl DistinctRows {
-    fn before(of_all: Box<dyn Accumulator>, fields: &[FieldRef], order: SortOptions, key: Key) -> Result<Box<dyn Accumulator>> {
+impl Format {
+    fn new(fields: &[FieldRef], order: SortOptions, key: Key) -> Result<Format> {
         let sorted =
             |field: &FieldRef| Ok(SortField::new_with_options(key(field, &new_empty_array(field.data_type()))?.data_type().clone(), order));
         let keys = RowConverter::new(fields.iter().map(sorted).collect::<Result<_>>()?)?;
         let values = RowConverter::new(fields.iter().map(|field| SortField::new(field.data_type().clone())).collect())?;
-        Ok(Box::new(DistinctRows {
-            of_all,
-            fields: fields.to_vec(),
-            key,
-            keys,
-            values,
-            rows: BTreeMap::new(),
-            given: BTreeSet::new(),
-            bytes: 0,
-        }))
+        Ok(Format { fields: fields.to_vec(), key, keys, values })
+    }
+
+    /// The keys of rows, and their values.
+    fn encoded(&self, values: &[ArrayRef]) -> Result<(Encoded, Encoded)> {
+        let keys = self.fields.iter().zip(values).map(|(field, column)| (self.key)(field, column)).collect::<Result<Vec<_>>>()?;
+        Ok((self.keys.convert_columns(&keys)?, self.values.convert_columns(values)?))
     }
 
     fn columns<'r>(&self, rows: impl Iterator<Item = &'r [u8]>) -> Result<Vec<ArrayRef>> {
@@ -129,38 +150,119 @@ impl DistinctRows {
     }
 }
 
+/// The first row with each key, by these keys.
+#[derive(Debug, Default)]
+struct Seen {
+    rows: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    bytes: usize,
+}
+
+impl Seen {
+    fn insert(&mut self, key: &[u8], row: &[u8]) {
+        if !self.rows.contains_key(key) {
+            self.bytes += key.len() + row.len() + ROW_BYTES;
+            self.rows.insert(key.into(), row.into());
+        }
+    }
+}
+
+#[derive(Debug)]
+struct DistinctRows {
+    of_all: Box<dyn Accumulator>,
+    format: Format,
+    seen: Seen,
+    /// The keys of the rows that `of_all` has had: a window asks for its result again and again.
+    given: BTreeSet<Box<[u8]>>,
+}
+
+impl DistinctRows {
+    fn before(of_all: Box<dyn Accumulator>, format: Format) -> Box<dyn Accumulator> {
+        Box::new(DistinctRows { of_all, format, seen: Seen::default(), given: BTreeSet::new() })
+    }
+}
+
 impl Accumulator for DistinctRows {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let keys = self.fields.iter().zip(values).map(|(field, column)| (self.key)(field, column)).collect::<Result<Vec<_>>>()?;
-        for (key, row) in self.keys.convert_columns(&keys)?.iter().zip(&self.values.convert_columns(values)?) {
-            let (key, row) = (key.data(), row.data());
-            if !self.rows.contains_key(key) && !self.given.contains(key) {
-                self.bytes += key.len() + row.len() + ROW_BYTES;
-                self.rows.insert(key.into(), row.into());
+        let (keys, values) = self.format.encoded(values)?;
+        for (key, row) in keys.iter().zip(&values) {
+            if !self.given.contains(key.data()) {
+                self.seen.insert(key.data(), row.data());
             }
         }
         Ok(())
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        let rows = std::mem::take(&mut self.rows);
-        self.of_all.update_batch(&self.columns(rows.values().map(AsRef::as_ref))?)?;
+        let rows = std::mem::take(&mut self.seen.rows);
+        self.of_all.update_batch(&self.format.columns(rows.values().map(AsRef::as_ref))?)?;
         self.given.extend(rows.into_keys());
         self.of_all.evaluate()
     }
 
     fn size(&self) -> usize {
-        size_of_val(self) + self.of_all.size() + self.keys.size() + self.values.size() + self.bytes
+        size_of_val(self) + self.of_all.size() + self.format.keys.size() + self.format.values.size() + self.seen.bytes
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![SingleRowListArrayBuilder::new(Arc::new(LargeBinaryArray::from_iter_values(self.rows.values()))).build_list_scalar()])
+        Ok(vec![SingleRowListArrayBuilder::new(Arc::new(LargeBinaryArray::from_iter_values(self.seen.rows.values()))).build_list_scalar()])
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
         for rows in states[0].as_list::<i32>().iter().flatten() {
-            self.update_batch(&self.columns(rows.as_binary::<i64>().iter().flatten())?)?;
+            self.update_batch(&self.format.columns(rows.as_binary::<i64>().iter().flatten())?)?;
         }
         Ok(())
+    }
+}
+
+struct DistinctGroups {
+    /// It holds groups only while their results are made.
+    of_all: Box<dyn GroupsAccumulator>,
+    format: Format,
+}
+
+fn all_rows(states: &[Seen]) -> impl Iterator<Item = &[u8]> {
+    states.iter().flat_map(|seen| seen.rows.values()).map(|row| &**row)
+}
+
+impl Fold for DistinctGroups {
+    type State = Seen;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let (keys, values) = self.format.encoded(values)?;
+        rows.each(None, |seen, row| {
+            seen.insert(keys.row(row).data(), values.row(row).data());
+            Ok(())
+        })
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let sets = partial[0].as_list::<i32>();
+        let (items, offsets) = (list_items(sets), sets.value_offsets());
+        let (keys, values) = self.format.encoded(&self.format.columns(items.as_binary::<i64>().iter().flatten())?)?;
+        rows.each(sets.nulls(), |seen, row| {
+            for at in (offsets[row] - offsets[0]) as usize..(offsets[row + 1] - offsets[0]) as usize {
+                seen.insert(keys.row(at).data(), values.row(at).data());
+            }
+            Ok(())
+        })
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let rows: LargeBinaryArray = all_rows(states).map(Some).collect();
+        Ok(vec![lists(states.iter().map(|seen| seen.rows.len()).collect(), Arc::new(rows))?])
+    }
+
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let groups: Vec<usize> = states.iter().enumerate().flat_map(|(group, seen)| std::iter::repeat_n(group, seen.rows.len())).collect();
+        // Without a filter, DataFusion's accumulators assume that every group has a row.
+        let filter = BooleanArray::from(vec![true; groups.len()]);
+        self.of_all.update_batch(&self.format.columns(all_rows(states))?, &groups, Some(&filter), states.len())?;
+        self.of_all.evaluate(EmitTo::All)
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        if state.rows.is_empty() { 0 } else { NODE_BYTES + state.bytes }
     }
 }

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, Int32Array};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, ListBuilder, StringViewArray, StringViewBuilder};
 use arrow::compute::{SortOptions, cast};
 use arrow::datatypes::{DataType, Field, FieldRef, Int32Type};
-use datafusion::common::{Result, ScalarValue};
+use datafusion::common::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 use quire_types::SqlType;
 
 use super::enums::none_of;
+use super::fold::{Fold, Rows, grouped, lists, single};
 use super::native::sql_error;
 
 /// `min` or `max` of an enum with these labels.
@@ -19,7 +20,7 @@ pub fn enum_extreme(ty: SqlType, labels: &[String], greatest: bool) -> Aggregate
     AggregateUDF::from(Extreme { ty, labels: labels.into(), greatest, signature: Signature::any(1, Volatility::Immutable) })
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Extreme {
     ty: SqlType,
     labels: Arc<[String]>,
@@ -49,53 +50,61 @@ impl AggregateUDFImpl for Extreme {
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(ExtremePlace { labels: self.labels.clone(), greatest: self.greatest, found: None }))
+        Ok(single(self.clone()))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(grouped(self.clone()))
     }
 }
 
-#[derive(Debug)]
-struct ExtremePlace {
-    labels: Arc<[String]>,
-    greatest: bool,
-    found: Option<i32>,
+fn place_of(labels: &[String], value: &str) -> Result<i32> {
+    labels.iter().position(|label| label == value).map(|place| place as i32).ok_or_else(|| sql_error(none_of(value)))
 }
 
-impl ExtremePlace {
-    fn take(&mut self, place: i32) {
-        let is_further = |found| if self.greatest { place > found } else { place < found };
-        if self.found.is_none_or(is_further) {
-            self.found = Some(place);
+fn label_at(labels: &[String], place: Option<i32>) -> Option<&str> {
+    labels.get(place? as usize).map(String::as_str)
+}
+
+impl Extreme {
+    fn take(&self, found: &mut Option<i32>, place: i32) {
+        if found.is_none_or(|found| if self.greatest { place > found } else { place < found }) {
+            *found = Some(place);
         }
     }
 }
 
-impl Accumulator for ExtremePlace {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+impl Fold for Extreme {
+    /// The place of a label.
+    type State = Option<i32>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = cast(&values[0], &DataType::Utf8View)?;
-        let labels = self.labels.clone();
-        for value in values.as_string_view().iter().flatten() {
-            let place = labels.iter().position(|label| label == value).ok_or_else(|| sql_error(none_of(value)))?;
-            self.take(place as i32);
-        }
-        Ok(())
+        let values = values.as_string_view();
+        rows.each(values.nulls(), |found, row| {
+            self.take(found, place_of(&self.labels, values.value(row))?);
+            Ok(())
+        })
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Utf8View(self.found.and_then(|place| self.labels.get(place as usize).cloned())))
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let places = partial[0].as_primitive::<Int32Type>();
+        rows.each(places.nulls(), |found, row| {
+            self.take(found, places.value(row));
+            Ok(())
+        })
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self)
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        Ok(vec![Arc::new(Int32Array::from(states.to_vec()))])
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![ScalarValue::Int32(self.found)])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let places: &Int32Array = states[0].as_primitive();
-        places.iter().flatten().for_each(|place| self.take(place));
-        Ok(())
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(Arc::new(states.iter().map(|place| label_at(&self.labels, *place)).collect::<StringViewArray>()))
     }
 }
 
@@ -104,7 +113,7 @@ pub fn enum_distinct(ty: SqlType, labels: &[String], order: SortOptions) -> Aggr
     AggregateUDF::from(Distinct { ty, labels: labels.into(), order, signature: Signature::any(1, Volatility::Immutable) })
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Distinct {
     ty: SqlType,
     labels: Arc<[String]>,
@@ -134,58 +143,64 @@ impl AggregateUDFImpl for Distinct {
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(DistinctPlaces { ty: self.ty, labels: self.labels.clone(), order: self.order, found: BTreeSet::new() }))
+        Ok(single(self.clone()))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(grouped(self.clone()))
     }
 }
 
-#[derive(Debug)]
-struct DistinctPlaces {
-    ty: SqlType,
-    labels: Arc<[String]>,
-    order: SortOptions,
-    /// `None` for NULL.
-    found: BTreeSet<Option<i32>>,
-}
+impl Fold for Distinct {
+    /// The places of labels, and `None` for NULL.
+    type State = BTreeSet<Option<i32>>;
 
-impl Accumulator for DistinctPlaces {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = cast(&values[0], &DataType::Utf8View)?;
-        for value in values.as_string_view() {
-            let place = |value: &str| self.labels.iter().position(|label| label == value).ok_or_else(|| sql_error(none_of(value)));
-            self.found.insert(value.map(place).transpose()?.map(|place| place as i32));
-        }
-        Ok(())
+        let values = values.as_string_view();
+        rows.each(None, |found, row| {
+            found.insert(values.is_valid(row).then(|| place_of(&self.labels, values.value(row))).transpose()?);
+            Ok(())
+        })
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        let array = self.ty.array().arrow();
-        if self.found.is_empty() {
-            return ScalarValue::try_from(array);
-        }
-        let mut labels: Vec<_> = self.found.iter().flatten().map(|place| self.labels.get(*place as usize).cloned()).collect();
-        if self.order.descending {
-            labels.reverse();
-        }
-        if self.found.contains(&None) {
-            labels.insert(if self.order.nulls_first { 0 } else { labels.len() }, None);
-        }
-        let labels: Vec<ScalarValue> = labels.into_iter().map(ScalarValue::Utf8View).collect();
-        ScalarValue::List(ScalarValue::new_list_nullable(&labels, &DataType::Utf8View)).cast_to(&array)
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let sets = partial[0].as_list::<i32>();
+        rows.each(sets.nulls(), |found, row| {
+            found.extend(sets.value(row).as_primitive::<Int32Type>());
+            Ok(())
+        })
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.found.len() * size_of::<Option<i32>>()
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let places: Int32Array = states.iter().flatten().copied().collect();
+        Ok(vec![lists(states.iter().map(BTreeSet::len).collect(), Arc::new(places))?])
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let places: Vec<ScalarValue> = self.found.iter().copied().map(ScalarValue::Int32).collect();
-        Ok(vec![ScalarValue::List(ScalarValue::new_list_nullable(&places, &DataType::Int32))])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        for places in states[0].as_list::<i32>().iter().flatten() {
-            self.found.extend(places.as_primitive::<Int32Type>());
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let mut arrays = ListBuilder::new(StringViewBuilder::new());
+        for found in states {
+            let mut places: Vec<_> = found.iter().copied().filter(Option::is_some).collect();
+            if self.order.descending {
+                places.reverse();
+            }
+            if found.contains(&None) {
+                places.insert(if self.order.nulls_first { 0 } else { places.len() }, None);
+            }
+            for place in places {
+                arrays.values().append_option(label_at(&self.labels, place));
+            }
+            arrays.append(!found.is_empty());
         }
-        Ok(())
+        Ok(cast(&arrays.finish(), &self.ty.array().arrow())?)
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.len() * size_of::<Option<i32>>()
     }
 }

@@ -1,9 +1,11 @@
 //! Numerics with all their digits: what operators are planned as where one of the operands is one, and the forms of functions that take them.
 
-use arrow::array::{ArrayRef, AsArray, LargeBinaryBuilder};
-use arrow::datatypes::{DataType, Int64Type};
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, ScalarUDF};
+use quire_kit::cancel;
 use quire_types::SqlType;
 
 use super::cast::cast_scalar;
@@ -11,23 +13,20 @@ use super::column_builders::{Row, int4s, wanted};
 use super::native::{Call, sql_error};
 use super::overloads::{Form, Function, Gives, Kind, each1, each2, form};
 use crate::SqlError;
-use crate::values::exact::{Cut, Exact as Number, from_numbers, key};
+use crate::values::exact::{Column, Cut, Exact as Number, Short, from_numbers, key};
 use crate::values::{Home, cast_to};
 
 use Kind::{Exact, Int4, Int8};
-
-/// Bytes of a value that is kept, besides those of its digits.
-const VALUE_BYTES: usize = 16;
 
 /// What the operators are planned as.
 pub(super) fn operators() -> Vec<ScalarUDF> {
     vec![
         converted(),
         Function::udf("quire_float", vec![form(&[Kind::Float8], Gives::Is(Kind::Float8), |call| Ok(call.arrays[0].clone()))]),
-        Function::udf("quire_exact_add", vec![of_two(|call| call.exact_pairs(|a, b| Ok(a.add(b))))]),
-        Function::udf("quire_exact_subtract", vec![of_two(|call| call.exact_pairs(|a, b| Ok(a.subtract(b))))]),
-        Function::udf("quire_exact_multiply", vec![of_two(|call| call.exact_pairs(|a, b| Ok(a.multiply(b))))]),
-        Function::udf("quire_exact_divide", vec![of_two(|call| call.exact_pairs(Number::divide))]),
+        Function::udf("quire_exact_add", vec![of_two(|call| call.short_pairs(Short::add, |a, b| Ok(a.add(b))))]),
+        Function::udf("quire_exact_subtract", vec![of_two(|call| call.short_pairs(Short::subtract, |a, b| Ok(a.subtract(b))))]),
+        Function::udf("quire_exact_multiply", vec![of_two(|call| call.short_pairs(Short::multiply, |a, b| Ok(a.multiply(b))))]),
+        Function::udf("quire_exact_divide", vec![of_two(|call| call.short_pairs(Short::divide, Number::divide))]),
         Function::udf("quire_exact_modulo", vec![remainder()]),
     ]
 }
@@ -71,8 +70,17 @@ pub fn exact(expr: Expr) -> Result<Expr> {
 
 /// What a sum is divided by a count to.
 pub(super) fn average(call: &Call) -> Result<ArrayRef> {
-    let counts = call.arrays[1].as_primitive::<Int64Type>().iter();
-    call.exacts(each2(call.exact(0), counts, |sum, count| sum.divide(&Number::whole(count)).map(Some)))
+    let (sums, counts) = (call.arrays[0].as_binary::<i64>(), call.int8(1));
+    let short = |row| Short::read(sums.value(row))?.divide(Short::whole(counts.value(row)));
+    call.short_or_long(&short, &|row| Number::read(sums.value(row)).divide(&Number::whole(counts.value(row))))
+}
+
+/// The first argument with as many digits after the point as the second says, or with none.
+fn cut(call: &Call, how: Cut) -> Result<ArrayRef> {
+    let (values, scales) = (call.arrays[0].as_binary::<i64>(), (call.arrays.len() > 1).then(|| call.int4(1)));
+    let scale = |row: usize| scales.map_or(0, |scales| i64::from(scales.value(row)));
+    let short = |row| Short::read(values.value(row))?.cut(scale(row), how);
+    call.short_or_long(&short, &|row| Ok(Number::read(values.value(row)).cut(scale(row), how)))
 }
 
 fn of_one(run: fn(&Call) -> Result<ArrayRef>) -> Form {
@@ -92,29 +100,19 @@ pub(super) fn sign() -> Form {
 }
 
 pub(super) fn ceiling() -> Form {
-    of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.cut(0, Cut::Ceil))))))
+    of_one(|call| cut(call, Cut::Ceil))
 }
 
 pub(super) fn floor() -> Form {
-    of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.cut(0, Cut::Floor))))))
+    of_one(|call| cut(call, Cut::Floor))
 }
 
 pub(super) fn rounding() -> [Form; 2] {
-    [
-        of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.cut(0, Cut::Round)))))),
-        form(&[Exact, Int4], Gives::Is(Exact), |call| {
-            call.exacts(each2(call.exact(0), call.int4(1), |v, digits| Ok(Some(v.cut(digits.into(), Cut::Round)))))
-        }),
-    ]
+    [of_one(|call| cut(call, Cut::Round)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, Cut::Round))]
 }
 
 pub(super) fn truncation() -> [Form; 2] {
-    [
-        of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.cut(0, Cut::Truncate)))))),
-        form(&[Exact, Int4], Gives::Is(Exact), |call| {
-            call.exacts(each2(call.exact(0), call.int4(1), |v, digits| Ok(Some(v.cut(digits.into(), Cut::Truncate)))))
-        }),
-    ]
+    [of_one(|call| cut(call, Cut::Truncate)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, Cut::Truncate))]
 }
 
 pub(super) fn remainder() -> Form {
@@ -188,19 +186,53 @@ impl Call<'_> {
         self.exacts(each2(self.exact(0), self.exact(1), |a, b| of(&a, &b).map(Some)))
     }
 
-    /// Collects rows into a column of numerics.
-    pub(super) fn exacts(&self, rows: impl Iterator<Item = Row<Number>>) -> Result<ArrayRef> {
-        let mut column = LargeBinaryBuilder::with_capacity(self.rows, 0);
-        for row in wanted(rows) {
-            match row.map_err(sql_error)? {
-                None => column.append_null(),
-                Some(value) => {
-                    let bytes = value.bytes().map_err(|e| sql_error(SqlError::from(e)))?;
-                    self.room.take(bytes.len() + VALUE_BYTES).map_err(sql_error)?;
-                    column.append_value(bytes);
-                }
+    /// An operation on two numerics, which `short` does in 128 bits.
+    fn short_pairs(
+        &self,
+        short: fn(Short, Short) -> Option<Short>,
+        long: fn(&Number, &Number) -> Result<Number, SqlError>,
+    ) -> Result<ArrayRef> {
+        let (left, right) = (self.arrays[0].as_binary::<i64>(), self.arrays[1].as_binary::<i64>());
+        let short = |row| short(Short::read(left.value(row))?, Short::read(right.value(row))?);
+        self.short_or_long(&short, &|row| long(&Number::read(left.value(row)), &Number::read(right.value(row))))
+    }
+
+    /// A column of numerics that is NULL where an argument is. A row's value comes from `short`, or from `long` if `short` has none.
+    fn short_or_long(&self, short: &dyn Fn(usize) -> Option<Short>, long: &dyn Fn(usize) -> Result<Number, SqlError>) -> Result<ArrayRef> {
+        let nulls = NullBuffer::union_many(self.arrays.iter().map(|array| array.nulls()));
+        let mut column = Column::with_capacity(self.rows);
+        for row in 0..self.rows {
+            if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
+                column.push_null();
+            } else if let Some(value) = short(row) {
+                column.push_short(value);
+            } else {
+                cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
+                self.push_within_room(&mut column, &long(row).map_err(sql_error)?)?;
             }
         }
-        Ok(std::sync::Arc::new(column.finish()))
+        self.finished_numerics(column)
+    }
+
+    /// Collects rows into a column of numerics.
+    pub(super) fn exacts(&self, rows: impl Iterator<Item = Row<Number>>) -> Result<ArrayRef> {
+        let mut column = Column::with_capacity(self.rows);
+        for row in wanted(rows) {
+            match row.map_err(sql_error)? {
+                None => column.push_null(),
+                Some(value) => self.push_within_room(&mut column, &value)?,
+            }
+        }
+        self.finished_numerics(column)
+    }
+
+    fn push_within_room(&self, column: &mut Column, value: &Number) -> Result<()> {
+        column.push(value).map_err(sql_error)?;
+        self.room.fits(column.size()).map_err(sql_error)
+    }
+
+    fn finished_numerics(&self, column: Column) -> Result<ArrayRef> {
+        self.room.take(column.size()).map_err(sql_error)?;
+        Ok(column.finish())
     }
 }

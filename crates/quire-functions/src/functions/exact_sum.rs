@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, LargeBinaryArray};
+use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_aggregate::sum::sum_udaf;
@@ -17,10 +17,10 @@ use datafusion::logical_expr::{
 
 use super::checked_sums::{self, may_overflow};
 use super::exact::is_exact;
+use super::fold::{Fold, Rows, grouped, lists, single};
 use super::money::{self, MONEY};
 use super::native::sql_error;
-use crate::SqlError;
-use crate::values::exact::Exact;
+use crate::values::exact::{self, Column};
 
 /// The function.
 pub fn sum() -> Arc<AggregateUDF> {
@@ -64,11 +64,11 @@ impl AggregateUDFImpl for Sum {
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
-            _ if *ty == MONEY => Ok(Box::new(money::Total::new(args.is_distinct))),
-            _ if may_overflow(ty) && args.is_distinct => Ok(Box::new(checked_sums::Different::new(ty))),
+            _ if *ty == MONEY => Ok(single(money::Total { is_distinct: args.is_distinct })),
+            _ if may_overflow(ty) && args.is_distinct => Ok(single(checked_sums::Different(ty.clone()))),
             _ if may_overflow(ty) => Ok(Box::new(checked_sums::Total::new(ty))),
-            true if args.is_distinct => Ok(Box::new(Different { values: HashSet::new(), bytes: 0 })),
-            true => Ok(Box::new(Total { sum: None })),
+            true if args.is_distinct => Ok(single(Different)),
+            true => Ok(single(Total)),
             false => self.inner.accumulator(args),
         }
     }
@@ -88,12 +88,20 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        !is_ours(args.return_field.data_type()) && self.inner.groups_accumulator_supported(args)
+        let ty = args.return_field.data_type();
+        is_ours(ty) || may_overflow(ty) || self.inner.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let ty = args.return_field.data_type();
-        if may_overflow(ty) { Ok(Box::new(checked_sums::Totals::new(ty))) } else { self.inner.create_groups_accumulator(args) }
+        match is_exact(ty) {
+            _ if *ty == MONEY => Ok(grouped(money::Total { is_distinct: args.is_distinct })),
+            _ if may_overflow(ty) && args.is_distinct => Ok(grouped(checked_sums::Different(ty.clone()))),
+            _ if may_overflow(ty) => Ok(Box::new(checked_sums::Totals::new(ty))),
+            true if args.is_distinct => Ok(grouped(Different)),
+            true => Ok(grouped(Total)),
+            false => self.inner.create_groups_accumulator(args),
+        }
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
@@ -137,76 +145,105 @@ impl AggregateUDFImpl for Sum {
     }
 }
 
-/// What has been added up.
+/// `sum(x)` of numerics of any length.
 #[derive(Debug)]
-struct Total {
-    sum: Option<Exact>,
-}
+struct Total;
 
-impl Accumulator for Total {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for value in values[0].as_binary::<i64>().iter().flatten().map(Exact::read) {
-            self.sum = Some(match &self.sum {
-                Some(sum) => sum.add(&value),
-                None => value,
-            });
+impl Fold for Total {
+    type State = Option<exact::Sum>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_binary::<i64>();
+        rows.each(values.nulls(), |sum, row| {
+            sum.get_or_insert_default().add(values.value(row));
+            Ok(())
+        })
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        self.update(partial, rows)
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let mut column = Column::with_capacity(states.len());
+        for sum in states {
+            match sum {
+                Some(sum) => column.push_sum(sum).map_err(sql_error)?,
+                None => column.push_null(),
+            }
         }
-        Ok(())
+        Ok(vec![column.finish()])
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        let bytes = self.sum.as_ref().map(Exact::bytes).transpose().map_err(|e| sql_error(SqlError::from(e)))?;
-        Ok(ScalarValue::LargeBinary(bytes))
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(self.partial(states)?.remove(0))
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.sum.as_ref().map_or(0, Exact::size)
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.as_ref().map_or(0, exact::Sum::heap_bytes)
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![self.evaluate()?])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.update_batch(states)
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        Ok(ScalarValue::LargeBinary(state.as_ref().map(|sum| sum.exact().bytes()).transpose().map_err(sql_error)?))
     }
 }
 
 /// `sum(DISTINCT x)`. What is equal has the same bytes before it comes here.
 #[derive(Debug)]
-struct Different {
+struct Different;
+
+#[derive(Debug, Default)]
+struct Seen {
     values: HashSet<Vec<u8>>,
     bytes: usize,
 }
 
-impl Accumulator for Different {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for value in values[0].as_binary::<i64>().iter().flatten() {
-            if !self.values.contains(value) {
-                self.bytes += value.len() + size_of::<Vec<u8>>();
-                self.values.insert(value.to_vec());
-            }
+impl Seen {
+    fn insert(&mut self, value: &[u8]) {
+        if !self.values.contains(value) {
+            self.bytes += value.len() + size_of::<Vec<u8>>();
+            self.values.insert(value.to_vec());
         }
-        Ok(())
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        let values: ArrayRef = Arc::new(LargeBinaryArray::from_iter_values(&self.values));
-        let mut total = Total { sum: None };
-        total.update_batch(&[values])?;
-        total.evaluate()
+    fn sum(&self) -> Option<exact::Sum> {
+        let mut sum = exact::Sum::default();
+        self.values.iter().for_each(|value| sum.add(value));
+        (!self.values.is_empty()).then_some(sum)
+    }
+}
+
+impl Fold for Different {
+    type State = Seen;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_binary::<i64>();
+        rows.each(values.nulls(), |seen, row| {
+            seen.insert(values.value(row));
+            Ok(())
+        })
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.bytes
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let sets = partial[0].as_list::<i32>();
+        rows.each(sets.nulls(), |seen, row| {
+            sets.value(row).as_binary::<i64>().iter().flatten().for_each(|value| seen.insert(value));
+            Ok(())
+        })
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let values: Vec<ScalarValue> = self.values.iter().map(|value| ScalarValue::LargeBinary(Some(value.clone()))).collect();
-        Ok(vec![ScalarValue::List(ScalarValue::new_list(&values, &DataType::LargeBinary, true))])
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let values: LargeBinaryArray = states.iter().flat_map(|seen| &seen.values).map(Some).collect();
+        Ok(vec![lists(states.iter().map(|seen| seen.values.len()).collect(), Arc::new(values))?])
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        states[0].as_list::<i32>().iter().flatten().try_for_each(|values| self.update_batch(&[values]))
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Total.results(&states.iter().map(Seen::sum).collect::<Vec<_>>())
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.bytes
     }
 }

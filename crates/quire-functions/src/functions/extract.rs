@@ -1,20 +1,23 @@
 //! Parts of dates, times and intervals: `extract`, `date_part` and `date_trunc`.
 
-use arrow::array::{ArrayRef, StringViewArray};
-use arrow::datatypes::{DataType, Field, IntervalMonthDayNano};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, Decimal128Array};
+use arrow::datatypes::{DataType, Decimal128Type, Field, Float64Type, IntervalMonthDayNano};
 use datafusion::common::Result;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF};
 
 use super::calendar::{
-    Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, Unit, at_zone, days_in_month, is_infinite, is_infinite_date, out_of_range, to_local, to_utc,
+    Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, Unit, at_zone, day_of_week, days_in_month, is_infinite, is_infinite_date, out_of_range,
     unit_not_supported,
 };
-use super::column_builders::{Row, float8s, intervals, numerics, timestamps, timestamptzs};
-use super::native::Call;
-use super::overloads::{Function, Gives, Kind, constant_text, each2, each3, form, numeric_field, result_scale};
-use super::zoned_times::zoned;
+use super::column_builders::{Row, float8s, intervals, primitives, timestamps, timestamptzs};
+use super::native::{Call, sql_error};
+use super::overloads::{Form, Function, Gives, Kind, constant_text, form, numeric_field, result_scale};
+use super::prepared::Prepared;
 use crate::SqlError;
+use crate::values::datetime::Offsets;
 use crate::values::exact::Exact as Number;
 use crate::values::timetz::ZonedTime;
 use quire_types::SqlType;
@@ -27,58 +30,42 @@ const TIMESTAMPTZ: &str = "timestamp with time zone";
 const INTERVAL: &str = "interval";
 
 /// The forms of `extract` and `date_part`, which differ in what they give.
-macro_rules! part_forms {
-    ($gives:expr, $leave:ident) => {
-        part_forms!($gives, $leave, |call| {
-            $leave(call, &mut each2(units(call.text(0), INTERVAL), call.interval(1), |unit, span| of_interval(unit?, span)))
-        })
-    };
-    ($gives:expr, $leave:ident, $of_interval:expr) => {
-        vec![
-            form(&[Kind::Text, Kind::Date], $gives, |call| {
-                let days = call.date(1);
-                $leave(call, &mut each2(units(call.text(0), DATE), days, |unit, days| of_date(unit?, days)))
-            }),
-            form(&[Kind::Text, Kind::Timestamp], $gives, |call| {
-                $leave(call, &mut each2(units(call.text(0), TIMESTAMP), call.micros(1), |unit, at| of_timestamp(unit?, at, None)))
-            }),
-            form(&[Kind::Text, Kind::Timestamptz], $gives, |call| {
-                let units = units(call.text(0), TIMESTAMPTZ);
-                $leave(call, &mut each2(units, call.micros(1), |unit, at| of_timestamp(unit?, at, Some(call.zone))))
-            }),
-            form(&[Kind::Text, Kind::Time], $gives, |call| {
-                $leave(call, &mut each2(units(call.text(0), TIME), call.time(1), |unit, at| of_time(unit?, at)))
-            }),
-            form(&[Kind::Text, Kind::Timetz], $gives, |call| {
-                $leave(call, &mut each2(units(call.text(0), TIMETZ), zoned(call, 1), |unit, at| of_zoned_time(unit?, at)))
-            }),
-            form(&[Kind::Text, Kind::Interval], $gives, $of_interval),
-        ]
-    };
+fn part_forms(gives: Gives, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
+    vec![
+        form(&[Kind::Text, Kind::Date], gives, run),
+        form(&[Kind::Text, Kind::Timestamp], gives, run),
+        form(&[Kind::Text, Kind::Timestamptz], gives, run),
+        form(&[Kind::Text, Kind::Time], gives, run),
+        form(&[Kind::Text, Kind::Timetz], gives, run),
+        form(&[Kind::Text, Kind::Interval], gives, run),
+    ]
 }
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        Function::udf("extract", part_forms!(Gives::By(numeric_part), numeric)),
-        Function::udf("date_part", part_forms!(Gives::Is(Kind::Float8), float, float_of_interval)),
+        Function::udf("extract", part_forms(Gives::By(numeric_part), numeric)),
+        Function::udf("date_part", part_forms(Gives::Is(Kind::Float8), float)),
         Function::udf(
             "date_trunc",
             vec![
                 form(&[Kind::Text, Kind::Timestamp], Gives::Is(Kind::Timestamp), |call| {
-                    timestamps(each2(units(call.text(0), TIMESTAMP), call.micros(1), |unit, at| truncate(unit?, at, TIMESTAMP).map(Some)))
+                    let moments = call.micros(1);
+                    timestamps(with_units(call, TIMESTAMP, |unit, row| truncate(unit, moments.value(row), TIMESTAMP).map(Some)))
                 }),
                 form(&[Kind::Text, Kind::Timestamptz], Gives::Is(Kind::Timestamptz), |call| {
-                    let units = units(call.text(0), TIMESTAMPTZ);
-                    timestamptzs(each2(units, call.micros(1), |unit, at| truncate_in(unit?, at, call.zone).map(Some)))
+                    let (moments, mut zone) = (call.micros(1), Offsets::of(call.zone));
+                    timestamptzs(with_units(call, TIMESTAMPTZ, |unit, row| truncate_in(unit, moments.value(row), &mut zone).map(Some)))
                 }),
                 form(&[Kind::Text, Kind::Timestamptz, Kind::Text], Gives::Is(Kind::Timestamptz), |call| {
-                    let units = units(call.text(0), TIMESTAMPTZ);
-                    let zoned =
-                        each3(units, call.micros(1), call.text(2), |unit, at, zone| truncate_in(unit?, at, &at_zone(zone)).map(Some));
-                    timestamptzs(zoned)
+                    let (moments, mut zones) = (call.micros(1), Prepared::<Offsets>::new(call.text(2)));
+                    timestamptzs(with_units(call, TIMESTAMPTZ, |unit, row| {
+                        let zone = zones.at(row, |name| Ok(Offsets::of(at_zone(name))))?;
+                        truncate_in(unit, moments.value(row), zone).map(Some)
+                    }))
                 }),
                 form(&[Kind::Text, Kind::Interval], Gives::Is(Kind::Interval), |call| {
-                    intervals(each2(units(call.text(0), INTERVAL), call.interval(1), |unit, span| truncate_span(unit?, span).map(Some)))
+                    let spans = call.interval(1);
+                    intervals(with_units(call, INTERVAL, |unit, row| truncate_span(unit, spans.value(row)).map(Some)))
                 }),
             ],
         ),
@@ -92,8 +79,8 @@ pub const COMPARED_PART: &str = "quire_compared_part";
 
 pub(super) fn operators() -> [ScalarUDF; 2] {
     [
-        Function::udf(EXACT_PART, part_forms!(Gives::Is(Kind::Exact), exact)),
-        Function::udf(COMPARED_PART, part_forms!(Gives::By(numeric_part), comparable)),
+        Function::udf(EXACT_PART, part_forms(Gives::Is(Kind::Exact), exact)),
+        Function::udf(COMPARED_PART, part_forms(Gives::By(numeric_part), comparable)),
     ]
 }
 
@@ -115,31 +102,86 @@ const INFINITE: i128 = i128::MAX;
 /// More than what parts are compared with, with room to convert it to a few more digits after the point.
 const BEYOND_ALL: i128 = 10i128.pow(30);
 
-/// Parts are computed in millionths.
-fn numeric(call: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result<ArrayRef> {
-    let scale = result_scale(call);
-    let finite = |part: i128| match part.abs() {
-        INFINITE => Err(SqlError::unsupported("a computation with an infinite part of a moment")),
-        _ => Ok(if scale >= 6 { part } else { part / 10i128.pow((6 - scale) as u32) }),
-    };
-    numerics(call, parts.map(|row| row?.map(finite).transpose()))
+/// The part of each row that its unit names, in millionths. The value under a NULL is 0.
+fn millionths(call: &Call) -> Result<Decimal128Array> {
+    match call.arrays[1].data_type() {
+        DataType::Date32 => {
+            let days = call.date(1);
+            parts(call, DATE, |unit, row| of_date(unit, days.value(row)))
+        }
+        DataType::Timestamp(_, None) => {
+            let moments = call.micros(1);
+            parts(call, TIMESTAMP, |unit, row| of_timestamp(unit, moments.value(row), None))
+        }
+        DataType::Timestamp(_, Some(_)) => {
+            let (moments, mut zone) = (call.micros(1), Offsets::of(call.zone));
+            parts(call, TIMESTAMPTZ, |unit, row| of_timestamp(unit, moments.value(row), Some(zone.local(moments.value(row))?)))
+        }
+        DataType::Time64(_) => {
+            let times = call.time(1);
+            parts(call, TIME, |unit, row| of_time(unit, times.value(row)))
+        }
+        DataType::Interval(_) => {
+            let spans = call.interval(1);
+            parts(call, INTERVAL, |unit, row| of_interval(unit, spans.value(row)))
+        }
+        _ => {
+            let times = call.arrays[1].as_fixed_size_binary();
+            parts(call, TIMETZ, |unit, row| of_zoned_time(unit, ZonedTime::of_bytes(times.value(row))))
+        }
+    }
 }
 
-/// Likewise, with what is infinite beyond all that it may be compared with.
-fn comparable(call: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result<ArrayRef> {
-    let scale = result_scale(call);
-    let shown = |part: i128| match part {
-        INFINITE => BEYOND_ALL,
-        _ if part == -INFINITE => -BEYOND_ALL,
-        _ if scale >= 6 => part,
-        _ => part / 10i128.pow((6 - scale) as u32),
-    };
-    numerics(call, parts.map(|row| row.map(|part| part.map(shown))))
+fn parts(call: &Call, ty: &'static str, part: impl FnMut(Named, usize) -> Row<i128>) -> Result<Decimal128Array> {
+    primitives::<Decimal128Type>(with_units(call, ty, part))
 }
 
-fn float(_: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result<ArrayRef> {
-    let shown = |part: i128| if part.abs() == INFINITE { f64::INFINITY.copysign(part as f64) } else { part as f64 / 1e6 };
-    float8s(parts.map(|row| row.map(|part| part.map(shown))))
+/// Millionths as an unscaled numeric. Nearly all parts are whole and fit a machine word, in which the division compiles to a multiplication.
+#[inline]
+fn with_scale(part: i128, scale: u32) -> i128 {
+    match (scale, i64::try_from(part)) {
+        (0, Ok(part)) => i128::from(part / 1_000_000),
+        (6.., _) => part,
+        _ => part / 10i128.pow(6 - scale),
+    }
+}
+
+fn numeric(call: &Call) -> Result<ArrayRef> {
+    decimals(call, false)
+}
+
+/// An infinite part becomes a number beyond all that it may be compared with.
+fn comparable(call: &Call) -> Result<ArrayRef> {
+    decimals(call, true)
+}
+
+fn decimals(call: &Call, is_compared: bool) -> Result<ArrayRef> {
+    let scale = result_scale(call) as u32;
+    let (_, parts, nulls) = millionths(call)?.into_parts();
+    let mut parts: Vec<i128> = parts.into();
+    for part in &mut parts {
+        *part = match part.abs() {
+            INFINITE if is_compared => part.signum() * BEYOND_ALL,
+            INFINITE => return Err(sql_error(SqlError::unsupported("a computation with an infinite part of a moment"))),
+            _ => with_scale(*part, scale),
+        };
+    }
+    Ok(Arc::new(Decimal128Array::new(parts.into(), nulls).with_data_type(call.returns.data_type().clone())))
+}
+
+fn float(call: &Call) -> Result<ArrayRef> {
+    if matches!(call.arrays[1].data_type(), DataType::Interval(_)) {
+        return float_of_interval(call);
+    }
+    Ok(Arc::new(
+        millionths(call)?.unary::<_, Float64Type>(|part| i64::try_from(part).map_or_else(|_| wide_float(part), |part| part as f64) / 1e6),
+    ))
+}
+
+/// The processor cannot convert 128 bits. Inlined, the slow conversion would be done for every row.
+#[inline(never)]
+fn wide_float(part: i128) -> f64 {
+    if part.abs() == INFINITE { f64::INFINITY.copysign(part as f64) } else { part as f64 }
 }
 
 /// The seconds of a whole span are added up in double precision, as PostgreSQL does: the last digit shows it.
@@ -151,20 +193,22 @@ fn float_of_interval(call: &Call) -> Result<ArrayRef> {
         }
         _ => Ok(of_interval(named, span)?.map(|part| part as f64 / 1e6)),
     };
-    float8s(each2(units(call.text(0), INTERVAL), call.interval(1), |unit, span| part(unit?, span)))
+    let spans = call.interval(1);
+    float8s(with_units(call, INTERVAL, |unit, row| part(unit, spans.value(row))))
 }
 
-fn exact(call: &Call, parts: &mut dyn Iterator<Item = Row<i128>>) -> Result<ArrayRef> {
+fn exact(call: &Call) -> Result<ArrayRef> {
     let is_date = is_date(call.fields[1].data_type());
-    let shown = |part: i128, unit: Option<&str>| {
-        let scale = digits(unit.and_then(Unit::parse), is_date);
-        match part {
+    let (parts, mut scales) = (millionths(call)?, Prepared::<u32>::new(call.text(0)));
+    call.exacts(parts.iter().enumerate().map(|(row, part)| -> Row<Number> {
+        let Some(part) = part else { return Ok(None) };
+        let scale = *scales.at(row, |unit| Ok(digits(Unit::parse(unit), is_date)))?;
+        Ok(Some(match part {
             INFINITE => Number::Infinity,
             _ if part == -INFINITE => Number::NegativeInfinity,
-            _ => Number::new(part / 10i128.pow(6 - scale), scale as usize),
-        }
-    };
-    call.exacts(parts.zip(call.text(0)).map(|(row, unit)| row.map(|part| part.map(|part| shown(part, unit)))))
+            _ => Number::new(with_scale(part, scale), scale as usize),
+        }))
+    }))
 }
 
 fn is_date(ty: &DataType) -> bool {
@@ -194,26 +238,21 @@ struct Named<'a> {
     text: &'a str,
 }
 
-/// The units of a column of names, which nearly always are one and the same.
-fn units<'a>(names: &'a StringViewArray, ty: &'static str) -> impl Iterator<Item = Option<std::result::Result<Named<'a>, SqlError>>> {
-    let mut last: Option<Named<'a>> = None;
-    names.iter().map(move |name| {
-        let text = name?;
-        if let Some(known) = last.filter(|last| last.text == text) {
-            return Some(Ok(known));
-        }
-        let unit = Unit::named(text, ty).map(|unit| Named { unit, text });
-        last = unit.as_ref().ok().copied();
-        Some(unit)
-    })
+/// The rows of a strict function whose first argument names a unit for values of the type `ty`.
+fn with_units<T>(call: &Call, ty: &'static str, mut value: impl FnMut(Named, usize) -> Row<T>) -> impl Iterator<Item = Row<T>> {
+    let mut units = Prepared::<Named>::new(call.text(0));
+    call.strict(move |row| value(*units.at(row, |text| Ok(Named { unit: Unit::named(text, ty)?, text }))?, row))
 }
 
+#[inline]
 fn whole(value: i64) -> Row<i128> {
     Ok(Some(i128::from(value) * 1_000_000))
 }
 
 /// What the calendar says of a day.
-fn of_day(unit: Unit, civil: Civil) -> Option<i64> {
+#[inline(always)]
+fn of_day(unit: Unit, days: i64) -> Option<i64> {
+    let civil = Civil::of_day(days);
     let year = civil.year;
     Some(match unit {
         Unit::Day => civil.day,
@@ -238,19 +277,21 @@ fn of_day(unit: Unit, civil: Civil) -> Option<i64> {
             }
         }
         Unit::Isoyear => shown_year(civil.iso_week().0),
-        Unit::Dow => civil.day_of_week(),
-        Unit::Isodow => (civil.day_of_week() + 6) % 7 + 1,
+        Unit::Dow => day_of_week(days),
+        Unit::Isodow => (day_of_week(days) + 6) % 7 + 1,
         Unit::Doy => civil.day_of_year(),
-        Unit::Julian => civil.days() + JULIAN_EPOCH,
+        Unit::Julian => days + JULIAN_EPOCH,
         _ => return None,
     })
 }
 
+#[inline]
 fn shown_year(year: i64) -> i64 {
     if year > 0 { year } else { year - 1 }
 }
 
 /// What the clock says, in millionths.
+#[inline(always)]
 fn of_clock(unit: Unit, time: i64) -> Option<i128> {
     Some(match unit {
         Unit::Microseconds => i128::from(time % (60 * SECOND)) * 1_000_000,
@@ -269,40 +310,37 @@ fn of_infinity(unit: Unit, is_future: bool) -> Option<i128> {
     grows.then_some(if is_future { INFINITE } else { -INFINITE })
 }
 
+#[inline]
 fn of_date(named: Named, days: i32) -> Row<i128> {
-    if named.unit != Unit::Epoch && of_day(named.unit, Civil::default()).is_none() {
-        return Err(unit_not_supported(named.text, DATE));
-    }
-    if is_infinite_date(days) {
-        return Ok(of_infinity(named.unit, days > 0));
-    }
-    match of_day(named.unit, Civil::of_day(days.into())) {
-        Some(value) => whole(value),
-        None => whole(i64::from(days) * 86_400),
-    }
+    let value = match of_day(named.unit, days.into()) {
+        Some(value) => value,
+        None if named.unit == Unit::Epoch => i64::from(days) * 86_400,
+        None => return Err(unit_not_supported(named.text, DATE)),
+    };
+    if is_infinite_date(days) { Ok(of_infinity(named.unit, days > 0)) } else { whole(value) }
 }
 
-fn of_timestamp(named: Named, micros: i64, zone: Option<&str>) -> Row<i128> {
+/// `zoned` is the local time of a timestamp with time zone.
+#[inline(always)]
+fn of_timestamp(named: Named, micros: i64, zoned: Option<i64>) -> Row<i128> {
     if is_infinite(micros) {
         return Ok(of_infinity(named.unit, micros > 0));
     }
-    let local = zone.map_or(Ok(micros), |zone| to_local(micros, zone))?;
-    let civil = Civil::of(local);
+    let local = zoned.unwrap_or(micros);
+    let (days, time) = (local.div_euclid(DAY), local.rem_euclid(DAY));
+    if let Some(value) = of_clock(named.unit, time) {
+        return Ok(Some(value));
+    }
     let offset = (local - micros) / SECOND;
     match named.unit {
         Unit::Epoch => Ok(Some(i128::from(micros))),
-        Unit::Julian => {
-            Ok(Some(i128::from(civil.days() + JULIAN_EPOCH) * 1_000_000 + i128::from(civil.time) * 1_000_000 / i128::from(DAY)))
-        }
-        Unit::Timezone if zone.is_some() => whole(offset),
-        Unit::TimezoneHour if zone.is_some() => whole(offset / 3600),
-        Unit::TimezoneMinute if zone.is_some() => whole(offset / 60 % 60),
-        unit => match of_clock(unit, civil.time) {
-            Some(value) => Ok(Some(value)),
-            None => {
-                let ty = if zone.is_some() { TIMESTAMPTZ } else { TIMESTAMP };
-                of_day(unit, civil).map_or_else(|| Err(unit_not_supported(named.text, ty)), whole)
-            }
+        Unit::Julian => Ok(Some(i128::from((days + JULIAN_EPOCH) * 1_000_000 + time * 1_000_000 / DAY))),
+        Unit::Timezone if zoned.is_some() => whole(offset),
+        Unit::TimezoneHour if zoned.is_some() => whole(offset / 3600),
+        Unit::TimezoneMinute if zoned.is_some() => whole(offset / 60 % 60),
+        unit => match of_day(unit, days) {
+            Some(value) => whole(value),
+            None => Err(unit_not_supported(named.text, if zoned.is_some() { TIMESTAMPTZ } else { TIMESTAMP })),
         },
     }
 }
@@ -345,49 +383,44 @@ fn of_interval(named: Named, span: IntervalMonthDayNano) -> Row<i128> {
     }
 }
 
+#[inline(always)]
 fn truncate(named: Named, micros: i64, ty: &str) -> std::result::Result<i64, SqlError> {
-    let mut civil = Civil::of(micros);
-    let unit = named.unit;
-    if let Some(size) = clock_size(unit) {
-        return Ok(if is_infinite(micros) { micros } else { micros - micros.rem_euclid(size) });
-    }
-    // Where the years of a span begin: 2001 began the century, 2000 the decade.
-    let year = match unit {
-        Unit::Millennium => {
-            if civil.year > 0 {
-                (civil.year + 999) / 1000 * 1000 - 999
-            } else {
-                -((999 - (civil.year - 1)) / 1000) * 1000 + 1
-            }
+    // Each arm divides by a constant, which compiles to a multiplication.
+    let excess = match named.unit {
+        Unit::Microseconds => 0,
+        Unit::Milliseconds => micros.rem_euclid(1000),
+        Unit::Second => micros.rem_euclid(SECOND),
+        Unit::Minute => micros.rem_euclid(60 * SECOND),
+        Unit::Hour => micros.rem_euclid(HOUR),
+        Unit::Day => micros.rem_euclid(DAY),
+        unit => {
+            let days = micros.div_euclid(DAY);
+            let Some(first) = first_day(unit, days) else { return Err(unit_not_supported(named.text, ty)) };
+            (days - first) * DAY + micros.rem_euclid(DAY)
         }
-        Unit::Century => {
-            if civil.year > 0 {
-                (civil.year + 99) / 100 * 100 - 99
-            } else {
-                -((99 - (civil.year - 1)) / 100) * 100 + 1
-            }
-        }
-        Unit::Decade => civil.year.div_euclid(10) * 10,
-        _ => civil.year,
     };
-    match unit {
-        Unit::Millennium | Unit::Century | Unit::Decade | Unit::Year => civil = Civil { year, month: 1, day: 1, time: 0 },
-        Unit::Quarter => civil = Civil { month: (civil.month - 1) / 3 * 3 + 1, day: 1, time: 0, ..civil },
-        Unit::Month => civil = Civil { day: 1, time: 0, ..civil },
-        Unit::Week => {
-            let monday = civil.days() - (civil.day_of_week() + 6) % 7;
-            civil = Civil::of_day(monday);
-        }
-        Unit::Day => civil.time = 0,
-        _ => return Err(unit_not_supported(named.text, ty)),
-    }
-    if is_infinite(micros) {
-        return Ok(micros);
-    }
-    civil.micros().ok_or_else(|| out_of_range(SqlType::Timestamp))
+    if is_infinite(micros) { Ok(micros) } else { micros.checked_sub(excess).ok_or_else(|| out_of_range(SqlType::Timestamp)) }
+}
+
+/// The first day of the week, month or longer period that a day is in. `None` for other units.
+fn first_day(unit: Unit, days: i64) -> Option<i64> {
+    let Civil { year, month, day, .. } = Civil::of_day(days);
+    // 2001 began the century, and 2000 the decade.
+    let (year, month) = match unit {
+        Unit::Week => return Some(days - (day_of_week(days) + 6) % 7),
+        Unit::Month => return Some(days - day + 1),
+        Unit::Quarter => (year, (month - 1) / 3 * 3 + 1),
+        Unit::Year => (year, 1),
+        Unit::Decade => (year.div_euclid(10) * 10, 1),
+        Unit::Century => ((year - 1).div_euclid(100) * 100 + 1, 1),
+        Unit::Millennium => ((year - 1).div_euclid(1000) * 1000 + 1, 1),
+        _ => return None,
+    };
+    Some(Civil { year, month, day: 1, time: 0 }.days())
 }
 
 /// Units that divide a day evenly.
+#[inline]
 fn clock_size(unit: Unit) -> Option<i64> {
     Some(match unit {
         Unit::Microseconds => 1,
@@ -399,11 +432,12 @@ fn clock_size(unit: Unit) -> Option<i64> {
     })
 }
 
-fn truncate_in(named: Named, micros: i64, zone: &str) -> std::result::Result<i64, SqlError> {
-    let local = to_local(micros, zone)?;
+#[inline(always)]
+fn truncate_in(named: Named, micros: i64, zone: &mut Offsets) -> std::result::Result<i64, SqlError> {
+    let local = zone.local(micros)?;
     let cut = truncate(named, local, TIMESTAMPTZ)?;
     // Within a day the offset stays, also in the hour that comes twice.
-    if clock_size(named.unit).is_some() { Ok(micros - (local - cut)) } else { to_utc(cut, zone) }
+    if clock_size(named.unit).is_some() { Ok(micros - (local - cut)) } else { zone.utc(cut) }
 }
 
 fn truncate_span(named: Named, span: IntervalMonthDayNano) -> std::result::Result<IntervalMonthDayNano, SqlError> {

@@ -1,15 +1,19 @@
 //! `min` and `max` of values that Arrow orders otherwise: intervals, whose months come first there, and arrays of enums and of documents.
 
+use std::slice;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, make_comparator};
-use arrow::compute::{SortOptions, concat};
+use arrow::array::{Array, ArrayRef};
+use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, FieldRef};
+use arrow::row::{RowConverter, SortField};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use quire_types::with_own_items;
 
 use super::canonical::as_compared;
+use super::fold::{Fold, Kept, Rows, grouped, single};
 
 /// `min` or `max` of its first argument, by what its last one [compares as](as_compared).
 pub fn extreme_by_key(greatest: bool) -> Arc<AggregateUDF> {
@@ -41,8 +45,15 @@ impl AggregateUDFImpl for Extreme {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        let found = args.expr_fields.iter().map(|field| ScalarValue::try_from(field.data_type()));
-        Ok(Box::new(Furthest { greatest: self.greatest, found: found.collect::<Result<_>>()? }))
+        Ok(single(Furthest { greatest: self.greatest, fields: args.expr_fields.to_vec() }))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(grouped(Furthest { greatest: self.greatest, fields: args.expr_fields.to_vec() }))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -54,37 +65,68 @@ impl AggregateUDFImpl for Extreme {
 #[derive(Debug)]
 struct Furthest {
     greatest: bool,
-    /// One for each argument.
-    found: Vec<ScalarValue>,
+    fields: Vec<FieldRef>,
 }
 
-impl Accumulator for Furthest {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let columns = self.found.iter().zip(values).map(|(found, values)| Ok(concat(&[&found.to_array()?, values])?));
-        let columns = columns.collect::<Result<Vec<_>>>()?;
-        let keys = as_compared(&columns[columns.len() - 1])?;
-        let compare = make_comparator(&keys, &keys, SortOptions { descending: self.greatest, nulls_first: self.greatest })?;
-        let known = (0..keys.len()).filter(|row| keys.is_valid(*row));
-        // Of equal ones it is the last.
-        if let Some(row) = known.reduce(|found, row| if compare(found, row).is_lt() { found } else { row }) {
-            self.found = columns.iter().map(|column| Ok(ScalarValue::try_from_array(column, row)?.compacted())).collect::<Result<_>>()?;
-        }
-        Ok(())
+/// The row that is furthest so far.
+#[derive(Debug, Default)]
+struct Found {
+    /// Its key in Arrow's row format, in which no key is empty.
+    key: Vec<u8>,
+    arguments: Vec<Kept>,
+    /// Its number in the batch at hand, until its arguments are copied.
+    row: Option<usize>,
+}
+
+impl Furthest {
+    fn argument(&self, at: usize, states: &[Found]) -> Result<ArrayRef> {
+        Kept::column(self.fields[at].data_type(), states.iter().map(|found| found.arguments.get(at)).collect())
+    }
+}
+
+impl Fold for Furthest {
+    type State = Found;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let compared = as_compared(&with_own_items(&values[values.len() - 1])?)?;
+        let order = SortField::new_with_options(compared.data_type().clone(), SortOptions { descending: false, nulls_first: false });
+        let keys = RowConverter::new(vec![order])?.convert_columns(slice::from_ref(&compared))?;
+        rows.each(compared.nulls(), |found, row| {
+            let (key, known) = (keys.row(row).data(), found.key.as_slice());
+            // Of equal ones it is the last.
+            let is_as_far = if self.greatest { key >= known } else { key <= known };
+            if is_as_far || known.is_empty() {
+                key.clone_into(&mut found.key);
+                found.row = Some(row);
+            }
+            Ok(())
+        })?;
+        rows.each(compared.nulls(), |found, _| {
+            if let Some(row) = found.row.take() {
+                found.arguments = values.iter().map(|column| Kept::of(column, row)).collect::<Result<_>>()?;
+            }
+            Ok(())
+        })
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(self.found[0].clone())
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        self.update(partial, rows)
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + ScalarValue::size_of_vec(&self.found)
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        (0..self.fields.len()).map(|at| self.argument(at, states)).collect()
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(self.found.clone())
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        self.argument(0, states)
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.update_batch(states)
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.key.capacity() + state.arguments.iter().map(|kept| kept.bytes).sum::<usize>()
+    }
+
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        state.arguments.first().map_or_else(|| ScalarValue::try_from(self.fields[0].data_type()), |kept| Ok(kept.value.clone()))
     }
 }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use arrow::array::{ArrayRef, AsArray, BooleanArray};
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
@@ -11,6 +12,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature};
 
+use super::fold::{Fold, Kept, Rows, grouped, left_out};
 use super::gathered_in_order::{InOrder, OneGroup, state_of_rows};
 
 /// The first value of a group in the call's order; any without one.
@@ -59,11 +61,15 @@ impl AggregateUDFImpl for FirstValue {
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        matches!(as_bytes(&args), Ok(Some(_))) || self.function.groups_accumulator_supported(args)
+        takes_any(&args) || matches!(as_bytes(&args), Ok(Some(_))) || self.function.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        as_bytes(&args)?.map_or_else(|| self.function.create_groups_accumulator(args), |rows| Ok(Box::new(rows)))
+        match as_bytes(&args)? {
+            Some(rows) => Ok(Box::new(rows)),
+            None if takes_any(&args) => Ok(grouped(AnyValue(args.return_field.data_type().clone()))),
+            None => self.function.create_groups_accumulator(args),
+        }
     }
 
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
@@ -77,5 +83,45 @@ impl AggregateUDFImpl for FirstValue {
 
     fn supports_null_handling_clause(&self) -> bool {
         self.function.supports_null_handling_clause()
+    }
+}
+
+fn takes_any(args: &AccumulatorArgs) -> bool {
+    args.order_bys.is_empty() && !args.ignore_nulls
+}
+
+/// The first value that comes, of this type. A partial result has DataFusion's columns: the value, and whether there is one.
+struct AnyValue(DataType);
+
+fn keep_first(first: &mut Option<Kept>, values: &ArrayRef, row: usize) -> Result<()> {
+    if first.is_none() {
+        *first = Some(Kept::of(values, row)?);
+    }
+    Ok(())
+}
+
+impl Fold for AnyValue {
+    type State = Option<Kept>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        rows.each(None, |first, row| keep_first(first, &values[0], row))
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        rows.each(left_out(partial[1].as_boolean()).as_ref(), |first, row| keep_first(first, &partial[0], row))
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let are_there: ArrayRef = Arc::new(BooleanArray::from(states.iter().map(Option::is_some).collect::<Vec<_>>()));
+        Ok(vec![Kept::column(&self.0, states.iter().map(Option::as_ref).collect())?, are_there])
+    }
+
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(self.partial(states)?.remove(0))
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.as_ref().map_or(0, |kept| kept.bytes)
     }
 }

@@ -1,4 +1,4 @@
-//! What `array_agg` and `string_agg` gather with an ORDER BY, and so do percentiles and `json_agg`; and what `first_value` keeps of it.
+//! What `array_agg` and `string_agg` gather with an ORDER BY, and so do `json_agg` and percentiles of texts and intervals; and what `first_value` keeps of it.
 //!
 //! DataFusion 55.2 keeps each value and each key as an object of its own, which takes twenty times as long as to sort them. Here a group is one
 //! run of bytes, which is also its state: its rows' keys, in a form that sorts, and their values.

@@ -31,6 +31,7 @@ pub use arithmetic::{common, quotient_of_literals};
 mod exact;
 pub use exact::{equal_to, exact, exact_array, exact_key, is_exact};
 mod checked_sums;
+pub use checked_sums::sum_overflow;
 mod exact_sum;
 pub use exact_sum::sum;
 
@@ -41,8 +42,11 @@ pub use intervals::interval_length;
 mod interval_sums;
 pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
 
+mod characters;
 mod column_builders;
+mod distinct_texts;
 mod overloads;
+mod prepared;
 mod result_limits;
 pub use result_limits::count_memory_in;
 
@@ -61,7 +65,7 @@ pub use extract::{COMPARED_PART, EXACT_PART, FLOAT_PART, part_by};
 mod series;
 mod to_char;
 mod zoned_times;
-pub use date_arithmetic::{EARLIER_DAY, LATER_DAY};
+pub use date_arithmetic::{EARLIER_DAY, LATER_DAY, moved_timestamps};
 pub use datetime::{MOMENT_MINUS, MOMENT_PLUS, SUBTRACT};
 
 mod math;
@@ -93,7 +97,7 @@ mod uuids;
 mod constant_sets;
 pub use constant_sets::with_in_lists;
 mod array_agg;
-pub use array_agg::array_agg_once;
+pub use array_agg::{array_agg_once, array_agg_unordered};
 
 mod first_value;
 pub use first_value::first_value;
@@ -153,6 +157,7 @@ mod aggregates;
 pub use aggregates::OF_REALS;
 mod bits;
 mod coalesce;
+mod fold;
 mod gathered_in_order;
 mod geometry;
 mod macaddr;
@@ -164,6 +169,7 @@ pub use kindred::kindred;
 mod moving_frames;
 pub use moving_frames::over_frames;
 mod ordered_set_aggregates;
+mod selection;
 mod variadic;
 pub use variadic::VARIADIC;
 mod distinct_rows;
@@ -310,6 +316,7 @@ fn operators() -> Vec<ScalarUDF> {
         .chain(math::operators())
         .chain(intervals::udfs())
         .chain(interval_sums::udfs())
+        .chain(ordered_set_aggregates::of_unsorted())
         .chain(extract::operators())
         .chain([enums::place(), citext::key_function()])
         .chain(hstore::udfs())

@@ -1,14 +1,16 @@
 //! Operators of `money`, and its sums.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray};
 use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{Accumulator, ScalarUDF};
+use datafusion::logical_expr::ScalarUDF;
 use quire_types::MONEY_BYTES;
 
 use super::column_builders::{Row, float8s, wanted};
+use super::fold::{Fold, Rows};
 use super::native::{Call, sql_error};
 use super::overloads::{Function, Gives, Kind, each2, form};
 use crate::SqlError;
@@ -92,51 +94,63 @@ fn rounded(cents: f64) -> Row<i64> {
 
 pub(super) const MONEY: DataType = DataType::FixedSizeBinary(MONEY_BYTES);
 
-/// `sum(money)`, which has seen these amounts if each counts once.
+/// `sum(money)`. A partial result is the sum, or with DISTINCT all amounts, one after the other.
 #[derive(Debug)]
 pub(super) struct Total {
+    pub(super) is_distinct: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Added {
     sum: Option<i64>,
+    /// The amounts, if each counts once.
     seen: Option<HashSet<i64>>,
 }
 
 impl Total {
-    pub(super) fn new(is_distinct: bool) -> Total {
-        Total { sum: None, seen: is_distinct.then(HashSet::new) }
-    }
-
-    fn add(&mut self, cents: i64) -> Result<()> {
-        if self.seen.as_mut().is_none_or(|seen| seen.insert(cents)) {
-            let sum = self.sum.unwrap_or(0).checked_add(cents).ok_or_else(|| sql_error(range()))?;
-            self.sum = Some(sum);
+    fn add(&self, added: &mut Added, cents: i64) -> Result<()> {
+        if !self.is_distinct || added.seen.get_or_insert_default().insert(cents) {
+            added.sum = Some(added.sum.unwrap_or(0).checked_add(cents).ok_or_else(|| sql_error(range()))?);
         }
         Ok(())
     }
 }
 
-impl Accumulator for Total {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        values[0].as_fixed_size_binary().iter().flatten().try_for_each(|bytes| self.add(of_bytes(bytes)))
+impl Fold for Total {
+    type State = Added;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_fixed_size_binary();
+        rows.each(values.nulls(), |added, row| self.add(added, of_bytes(values.value(row))))
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::FixedSizeBinary(MONEY_BYTES, self.sum.map(|cents| to_bytes(cents).to_vec())))
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let parts = partial[0].as_binary::<i64>();
+        rows.each(parts.nulls(), |added, row| {
+            parts.value(row).as_chunks::<8>().0.iter().try_for_each(|cents| self.add(added, i64::from_be_bytes(*cents)))
+        })
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.seen.as_ref().map_or(0, |seen| seen.capacity() * size_of::<i64>())
-    }
-
-    /// The sum, or all amounts that were seen, one after the other.
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let amounts: Vec<i64> = match &self.seen {
-            Some(seen) => seen.iter().copied().collect(),
-            None => self.sum.into_iter().collect(),
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let bytes = |added: &Added| -> Vec<u8> {
+            match &added.seen {
+                Some(seen) => seen.iter().copied().flat_map(i64::to_be_bytes).collect(),
+                None => added.sum.into_iter().flat_map(i64::to_be_bytes).collect(),
+            }
         };
-        Ok(vec![ScalarValue::LargeBinary(Some(amounts.into_iter().flat_map(i64::to_be_bytes).collect()))])
+        Ok(vec![Arc::new(LargeBinaryArray::from_iter_values(states.iter().map(bytes)))])
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let amounts = states[0].as_binary::<i64>().iter().flatten().flat_map(|bytes| bytes.as_chunks::<8>().0);
-        amounts.copied().map(i64::from_be_bytes).try_for_each(|cents| self.add(cents))
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(amounts(states.iter().map(|added| added.sum)))
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.seen.as_ref().map_or(0, |seen| seen.capacity() * size_of::<i64>())
+    }
+
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        Ok(ScalarValue::FixedSizeBinary(MONEY_BYTES, state.sum.map(|cents| to_bytes(cents).to_vec())))
     }
 }

@@ -1,11 +1,14 @@
-//! Ordered-set aggregates, as functions of the array of their values in order: `percentile_cont`, `percentile_disc`, `mode`.
+//! Ordered-set aggregates, as functions of the array of their values: `percentile_cont`, `percentile_disc`, `mode`.
+//!
+//! Each function has two variants. One takes the values sorted, by whatever their type compares by. The other takes them unsorted, with a last
+//! argument that says whether the order is descending, and [selects](super::selection) among them.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, make_comparator};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt64Array, make_comparator};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::{SortOptions, interleave};
+use arrow::compute::{SortOptions, interleave, take};
 use arrow::datatypes::{DataType, Field, Float64Type, IntervalMonthDayNanoType};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
@@ -13,34 +16,46 @@ use quire_types::SqlType;
 
 use super::arrays::{arrays_of, item_of, values_as};
 use super::calendar::out_of_range;
-use super::canonical::as_compared;
+use super::canonical::{as_compared, has_twins};
 use super::column_builders::{float8s, intervals};
 use super::intervals::INTERVAL;
 use super::native::{Call, plain, sql_error};
 use super::overloads::{Function, Gives, Kind, form};
+use super::selection::{Keys, Order, Ranked};
 use crate::SqlError;
 use crate::values::Arrays;
 use crate::values::interval::scale;
 
-use Kind::{Array as AnyArray, Float8};
+use Kind::{Array as AnyArray, Bool, Float8};
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "quire_percentile_cont",
-            vec![
-                form(&[AnyArray, Float8], Gives::By(point), continuous),
-                form(&[AnyArray, AnyArray], Gives::By(|args| Ok(listed(point(args)?))), continuous),
-            ],
+            vec![form(&[AnyArray, Float8], Gives::By(point), continuous), form(&[AnyArray, AnyArray], Gives::By(points), continuous)],
         ),
         Function::udf(
             "quire_percentile_disc",
-            vec![
-                form(&[AnyArray, Float8], Gives::By(item), discrete),
-                form(&[AnyArray, AnyArray], Gives::By(|args| Ok(args.arg_fields[0].as_ref().clone().with_nullable(true))), discrete),
-            ],
+            vec![form(&[AnyArray, Float8], Gives::By(item), discrete), form(&[AnyArray, AnyArray], Gives::By(items), discrete)],
         ),
         Function::udf("quire_mode", vec![form(&[AnyArray], Gives::By(item), mode)]),
+    ]
+}
+
+pub(super) fn of_unsorted() -> [ScalarUDF; 3] {
+    [
+        Function::udf(
+            "quire_percentile_cont_unsorted",
+            vec![
+                form(&[AnyArray, Float8, Bool], Gives::By(point), continuous),
+                form(&[AnyArray, AnyArray, Bool], Gives::By(points), continuous),
+            ],
+        ),
+        Function::udf(
+            "quire_percentile_disc_unsorted",
+            vec![form(&[AnyArray, Float8, Bool], Gives::By(item), discrete), form(&[AnyArray, AnyArray, Bool], Gives::By(items), discrete)],
+        ),
+        Function::udf("quire_mode_unsorted", vec![form(&[AnyArray, Bool], Gives::By(item), counted_mode)]),
     ]
 }
 
@@ -59,8 +74,12 @@ fn point(args: &ReturnFieldArgs) -> Result<Field> {
     plain(if item_of(args.arg_fields[0].data_type()) == Some(&INTERVAL) { INTERVAL } else { DataType::Float64 })
 }
 
-fn listed(item: Field) -> Field {
-    Field::new_list("", item.with_name("item").with_nullable(true), true)
+fn points(args: &ReturnFieldArgs) -> Result<Field> {
+    Ok(Field::new_list("", point(args)?.with_name("item").with_nullable(true), true))
+}
+
+fn items(args: &ReturnFieldArgs) -> Result<Field> {
+    Ok(args.arg_fields[0].as_ref().clone().with_nullable(true))
 }
 
 /// The places of a row's items.
@@ -71,27 +90,36 @@ fn span(lists: &ListArray, row: usize) -> Range<usize> {
 
 /// The places of a row's values, NULLs left out.
 fn places(lists: &ListArray, row: usize) -> Vec<usize> {
-    span(lists, row).filter(|i| lists.values().is_valid(*i)).collect()
+    match lists.values().nulls() {
+        Some(nulls) => span(lists, row).filter(|place| nulls.is_valid(*place)).collect(),
+        None => span(lists, row).collect(),
+    }
 }
 
-/// What a percentile is asked for: the places of a row's values, and a fraction. `None` where one of them is missing.
-type Asked<'a> = Option<(&'a [usize], f64)>;
+/// The keys of unsorted values, counted in the call's memory.
+fn keys_of(call: &Call, values: &ArrayRef) -> Result<Keys> {
+    let keys = Keys::of(values)?;
+    call.room.take(keys.size()).map_err(sql_error)?;
+    Ok(keys)
+}
 
-/// The answer to each fraction of each row, which has one of them or an array.
-fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(Asked<'_>) -> T) -> Result<Vec<T>> {
+/// The answer to each fraction of each row, which has one of them or an array. It is `None` for NULL, and for a row without values.
+fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked, f64) -> T) -> Result<Vec<Option<T>>> {
+    let keys = (call.arrays.len() > 2).then(|| keys_of(call, lists.values())).transpose()?;
     let several = several(call)?;
     let fractions = values_as(several.as_ref().map_or(&call.arrays[1], |several| several.lists.values()), &DataType::Float64, call.home)?;
     let fractions = fractions.as_primitive::<Float64Type>();
     let mut answers = vec![];
     for row in call.each_row() {
         let row = row?;
-        let places = places(lists, row);
+        let order = keys.as_ref().map(|keys| Order { keys, is_descending: call.truth(2).value(row) });
+        let mut ranked = Ranked::new(places(lists, row), order);
         for at in several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row)) {
             let fraction = fractions.is_valid(at).then(|| fractions.value(at));
             if let Some(fraction) = fraction.filter(|fraction| !(0.0..=1.0).contains(fraction)) {
                 return Err(sql_error(SqlError::new("22003", format!("percentile value {fraction} is not between 0 and 1"))));
             }
-            answers.push(answer(fraction.filter(|_| !places.is_empty()).map(|fraction| (places.as_slice(), fraction))));
+            answers.push(fraction.filter(|_| ranked.count() > 0).map(|fraction| answer(&mut ranked, fraction)));
         }
     }
     Ok(answers)
@@ -113,10 +141,9 @@ fn arranged(call: &Call, lists: &ListArray, answers: ArrayRef) -> Result<ArrayRe
 
 fn continuous(call: &Call) -> Result<ArrayRef> {
     let lists = &arrays_of(&call.arrays[0])?.lists;
-    let between = each_fraction(call, lists, |asked| {
-        let (places, fraction) = asked?;
-        let at = fraction * (places.len() - 1) as f64;
-        Some((places[at.floor() as usize], places[at.ceil() as usize], at - at.floor()))
+    let between = each_fraction(call, lists, |ranked, fraction| {
+        let at = fraction * (ranked.count() - 1) as f64;
+        (ranked.at(at.floor() as usize), ranked.at(at.ceil() as usize), at - at.floor())
     })?;
     let answers = if let Some(spans) = lists.values().as_primitive_opt::<IntervalMonthDayNanoType>() {
         let span = |(low, high, part): (usize, usize, f64)| {
@@ -126,13 +153,15 @@ fn continuous(call: &Call) -> Result<ArrayRef> {
         };
         intervals(between.into_iter().map(|between| between.map(span).transpose()))?
     } else {
-        let values = values_as(lists.values(), &DataType::Float64, call.home)?;
-        let values = values.as_primitive::<Float64Type>();
-        let number = |(low, high, part): (usize, usize, f64)| {
-            let (low, high) = (values.value(low), values.value(high));
-            if low == high { low } else { low + part * (high - low) }
-        };
-        float8s(between.into_iter().map(|between| Ok(between.map(number))))?
+        let floats = |values: &ArrayRef| values_as(values, &DataType::Float64, call.home);
+        // Any value that is no float is an error, also one that no fraction picks. Numbers of a fixed width all convert.
+        let values = if lists.value_type().is_numeric() { lists.values().clone() } else { floats(lists.values())? };
+        let places: Vec<u64> = between.iter().flatten().flat_map(|(low, high, _)| [*low as u64, *high as u64]).collect();
+        let bounds = floats(&take(&values, &UInt64Array::from(places), None)?)?;
+        let mut bounds = bounds.as_primitive::<Float64Type>().values().as_chunks::<2>().0.iter();
+        let mut number =
+            |(_, _, part): (usize, usize, f64)| bounds.next().map(|&[low, high]| if low == high { low } else { low + part * (high - low) });
+        float8s(between.into_iter().map(|between| Ok(between.and_then(&mut number))))?
     };
     arranged(call, lists, answers)
 }
@@ -152,11 +181,10 @@ fn gathered(call: &Call, function: &str) -> Result<ListArray> {
 
 fn discrete(call: &Call) -> Result<ArrayRef> {
     let lists = &gathered(call, "percentile_disc")?;
-    let picks = each_fraction(call, lists, |asked| {
-        let (places, fraction) = asked?;
+    let picks = each_fraction(call, lists, |ranked, fraction| {
         // The first value whose place among all is at or past the fraction.
-        let at = ((fraction * places.len() as f64).ceil() as usize).max(1);
-        Some(places[at.min(places.len()) - 1])
+        let at = ((fraction * ranked.count() as f64).ceil() as usize).max(1);
+        ranked.at(at.min(ranked.count()) - 1)
     })?;
     arranged(call, lists, picked(lists, picks)?)
 }
@@ -179,6 +207,19 @@ fn mode(call: &Call) -> Result<ArrayRef> {
             }
         }
         picks.push(best);
+    }
+    picked(lists, picks)
+}
+
+fn counted_mode(call: &Call) -> Result<ArrayRef> {
+    let lists = &gathered(call, "mode")?;
+    let keys = keys_of(call, lists.values())?;
+    let canonical = has_twins(&lists.value_type()).then(|| keys_of(call, &as_compared(lists.values())?)).transpose()?;
+    let mut picks = vec![];
+    for row in call.each_row() {
+        let row = row?;
+        let order = Order { keys: &keys, is_descending: call.truth(1).value(row) };
+        picks.push(order.most_frequent(&places(lists, row), canonical.as_ref().unwrap_or(&keys), call.room)?);
     }
     picked(lists, picks)
 }

@@ -23,6 +23,7 @@ use quire_types::SqlType;
 use super::call_name::call_name;
 use super::clock::home_of;
 use super::column_builders::Row;
+use super::distinct_texts::once_for_each;
 use super::native::{Call, invoke, is_decimal, is_float, is_int, no_function_of, plain, sql_error};
 use crate::values::Home;
 use crate::{SqlError, values};
@@ -233,18 +234,26 @@ pub(super) struct Form {
     takes: &'static [Kind],
     /// The last type may come any number of times.
     many: bool,
+    /// A row takes far longer than hashing its text.
+    is_costly: bool,
     gives: Gives,
     run: Run,
 }
 
 /// `name(takes …)` gives that, by `run`.
 pub(super) fn form(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
-    Form { takes, many: false, gives, run }
+    Form { takes, many: false, is_costly: false, gives, run }
+}
+
+/// A form that takes hundreds of nanoseconds for a text, and therefore runs once for each distinct text of a batch. It must not be volatile,
+/// nor give arrays, whose items would be copied to all rows before they are counted.
+pub(super) fn costly(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
+    Form { is_costly: true, ..form(takes, gives, run) }
 }
 
 /// A form whose last type may come more often, or not at all.
 pub(super) fn variadic(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
-    Form { takes, many: true, gives, run }
+    Form { many: true, ..form(takes, gives, run) }
 }
 
 impl Form {
@@ -360,24 +369,28 @@ impl ScalarUDFImpl for Function {
         if let Some(value) = self.shortcut.map(|shortcut| shortcut(&args)).transpose()?.flatten() {
             return Ok(value);
         }
-        let args = with_documents(form, args)?;
-        invoke(&args, self.signature.volatility, |mut call| {
-            for (i, array) in call.arrays.iter_mut().enumerate() {
-                let kind = form.kind(i).ok_or_else(|| DataFusionError::Internal("a form takes what it was chosen for".into()))?;
-                *array = kind.convert(array, &call.fields[i], call.home)?;
-            }
-            (form.run)(&call)
-        })
+        let args = with_constants_cast(form, args)?;
+        let run = |args: &ScalarFunctionArgs| {
+            invoke(args, self.signature.volatility, |mut call| {
+                for (i, array) in call.arrays.iter_mut().enumerate() {
+                    let kind = form.kind(i).ok_or_else(|| DataFusionError::Internal("a form takes what it was chosen for".into()))?;
+                    *array = kind.convert(array, &call.fields[i], call.home)?;
+                }
+                (form.run)(&call)
+            })
+        };
+        if form.is_costly { once_for_each(args, &run) } else { run(&args) }
     }
 }
 
-/// Reads constants in quotes that are documents: once, and not for each row.
-fn with_documents(form: &Form, mut args: ScalarFunctionArgs) -> Result<ScalarFunctionArgs> {
+/// Casts constants to the form's types once, before they are repeated for each row.
+fn with_constants_cast(form: &Form, mut args: ScalarFunctionArgs) -> Result<ScalarFunctionArgs> {
     let home = home_of(&args.config_options);
     for (i, (argument, field)) in args.args.iter_mut().zip(&args.arg_fields).enumerate() {
-        if let (ColumnarValue::Scalar(value @ ScalarValue::Utf8(Some(_))), Some(ty)) = (&mut *argument, form.kind(i).and_then(Kind::sql))
-            && ty.is_document()
-        {
+        let (ColumnarValue::Scalar(value), Some(ty)) = (&*argument, form.kind(i).and_then(Kind::sql)) else { continue };
+        // A long document would be repeated as a view, and then pass for one that is parsed already.
+        let is_quoted_document = matches!(value, ScalarValue::Utf8(Some(_))) && ty.is_document();
+        if is_quoted_document || args.number_rows > 1 && value.data_type() != ty.arrow() {
             let read = values::cast_to(&value.to_array()?, field, ty, &home).map_err(|e| sql_error(SqlError::from(e)))?;
             *argument = ColumnarValue::Scalar(ScalarValue::try_from_array(&read, 0)?);
         }
@@ -444,7 +457,10 @@ impl Call<'_> {
 
 /// Row by row; NULL where the argument is.
 pub(super) fn each1<A, R>(a: impl IntoIterator<Item = Option<A>>, f: impl Fn(A) -> Row<R>) -> impl Iterator<Item = Row<R>> {
-    a.into_iter().map(move |a| a.map_or(Ok(None), &f))
+    a.into_iter().map(move |a| match a {
+        Some(a) => f(a),
+        None => Ok(None),
+    })
 }
 
 /// Row by row; NULL where an argument is.
@@ -453,7 +469,10 @@ pub(super) fn each2<A, B, R>(
     b: impl IntoIterator<Item = Option<B>>,
     f: impl Fn(A, B) -> Row<R>,
 ) -> impl Iterator<Item = Row<R>> {
-    a.into_iter().zip(b).map(move |(a, b)| a.zip(b).map_or(Ok(None), |(a, b)| f(a, b)))
+    a.into_iter().zip(b).map(move |pair| match pair {
+        (Some(a), Some(b)) => f(a, b),
+        _ => Ok(None),
+    })
 }
 
 /// Row by row; NULL where an argument is.

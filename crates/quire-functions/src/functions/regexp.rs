@@ -1,6 +1,6 @@
 //! Regular expressions: Postgres' functions and options over the regex crate.
 
-use arrow::array::{Array, ArrayRef, ListBuilder, StringViewBuilder};
+use arrow::array::{ArrayRef, ListBuilder, StringViewArray, StringViewBuilder};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
@@ -10,9 +10,10 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
+use super::characters::{self, prefix_bytes};
 use super::column_builders::{Row, bools, int4s, wanted};
 use super::native::{Call, plain, sql_error};
-use super::overloads::{Form, Function, Gives, Kind, form};
+use super::overloads::{Form, Function, Gives, Kind, costly, form};
 use super::patterns::similar_pattern;
 use super::result_limits::Growing;
 use crate::SqlError;
@@ -50,11 +51,11 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "regexp_replace",
             vec![
-                form(&[Text, Text, Text], Gives::Is(Text), replace),
-                form(&[Text, Text, Text, Text], Gives::Is(Text), replace),
-                form(&[Text, Text, Text, Int4], Gives::Is(Text), replace),
-                form(&[Text, Text, Text, Int4, Int4], Gives::Is(Text), replace),
-                form(&[Text, Text, Text, Int4, Int4, Text], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Text], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4, Int4], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4, Int4, Text], Gives::Is(Text), replace),
             ],
         ),
     ]
@@ -68,19 +69,19 @@ fn two_or_three(gives: Gives, run: Run) -> Vec<Form> {
 
 /// `(string, pattern [, start [, more …] [, flags [, subexpression]]])`
 fn starting(gives: Gives, more: &[Kind], run: Run) -> Vec<Form> {
-    let mut forms = vec![form(&[Text, Text], gives, run), form(&[Text, Text, Int4], gives, run)];
+    let mut forms = vec![costly(&[Text, Text], gives, run), costly(&[Text, Text, Int4], gives, run)];
     match more.len() {
-        0 => forms.push(form(&[Text, Text, Int4, Text], gives, run)),
+        0 => forms.push(costly(&[Text, Text, Int4, Text], gives, run)),
         1 => forms.extend([
-            form(&[Text, Text, Int4, Int4], gives, run),
-            form(&[Text, Text, Int4, Int4, Text], gives, run),
-            form(&[Text, Text, Int4, Int4, Text, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4, Text], gives, run),
+            costly(&[Text, Text, Int4, Int4, Text, Int4], gives, run),
         ]),
         _ => forms.extend([
-            form(&[Text, Text, Int4, Int4], gives, run),
-            form(&[Text, Text, Int4, Int4, Int4], gives, run),
-            form(&[Text, Text, Int4, Int4, Int4, Text], gives, run),
-            form(&[Text, Text, Int4, Int4, Int4, Text, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4, Int4, Text], gives, run),
+            costly(&[Text, Text, Int4, Int4, Int4, Text, Int4], gives, run),
         ]),
     }
     forms
@@ -222,56 +223,54 @@ fn too_complex() -> SqlError {
 /// What the rows of one call share: nearly always they have one pattern, which is compiled once.
 struct Patterns<'a> {
     call: &'a Call<'a>,
-    flags: Option<usize>,
+    patterns: &'a StringViewArray,
+    flags: Option<&'a StringViewArray>,
     name: &'static str,
-    last: Mutex<Option<(String, String, Expression, bool)>>,
+    /// The last pattern and flags, their expression, and whether it is meant for all matches.
+    last: Option<(&'a str, Option<&'a str>, Expression, bool)>,
 }
 
 impl<'a> Patterns<'a> {
     fn new(call: &'a Call<'a>, flags: Option<usize>, name: &'static str) -> Patterns<'a> {
-        Patterns { call, flags: flags.filter(|i| *i < call.arrays.len()), name, last: Mutex::new(None) }
+        let flags = flags.filter(|i| *i < call.arrays.len()).map(|i| call.text(i));
+        Patterns { call, patterns: call.text(1), flags, name, last: None }
     }
 
     /// The row's expression, and whether it is meant for all matches.
-    fn of(&self, row: usize) -> std::result::Result<(Expression, bool), SqlError> {
-        let pattern = self.call.text(1).value(row);
-        let flags = self.flags.map_or("", |i| self.call.text(i).value(row));
-        let mut last = self.last.lock();
-        if let Some((_, _, regex, global)) = last.as_ref().filter(|(p, f, ..)| p == pattern && f == flags) {
-            return Ok((regex.clone(), *global));
+    fn of(&mut self, row: usize) -> std::result::Result<(&mut Expression, bool), SqlError> {
+        let (pattern, flags) = (self.patterns.value(row), self.flags.map(|flags| flags.value(row)));
+        if !matches!(&self.last, Some(last) if last.0 == pattern && last.1 == flags) {
+            let options = Options::parse(flags.unwrap_or(""))?;
+            if options.global && !matches!(self.name, "regexp_matches" | "regexp_replace") {
+                let error = SqlError::new("22023", format!("{}() does not support the \"global\" option", self.name));
+                return Err(if self.name == "regexp_match" { error.with_hint("Use the regexp_matches function instead.") } else { error });
+            }
+            self.last = Some((pattern, flags, for_call(self.call, pattern, options)?, options.global));
         }
-        let options = Options::parse(flags)?;
-        if options.global && !matches!(self.name, "regexp_matches" | "regexp_replace") {
-            let error = SqlError::new("22023", format!("{}() does not support the \"global\" option", self.name));
-            return Err(if self.name == "regexp_match" { error.with_hint("Use the regexp_matches function instead.") } else { error });
-        }
-        let regex = for_call(self.call, pattern, options)?;
-        *last = Some((pattern.to_string(), flags.to_string(), regex.clone(), options.global));
-        Ok((regex, options.global))
+        let (.., regex, global) = self.last.as_mut().expect("the pattern was known or has just been compiled");
+        Ok((regex, *global))
     }
 
     /// Row by row, NULL where an argument is.
-    fn rows<R>(&self, f: impl Fn(usize, &str, &Expression, bool) -> Row<R>) -> impl Iterator<Item = Row<R>> {
-        (0..self.call.rows).map(move |row| {
-            if self.call.arrays.iter().any(|a| a.is_null(row)) {
-                return Ok(None);
-            }
+    fn rows<R>(mut self, f: impl Fn(usize, &'a str, &mut Expression, bool) -> Row<R>) -> impl Iterator<Item = Row<R>> {
+        let (call, texts) = (self.call, self.call.text(0));
+        call.strict(move |row| {
             let (regex, global) = self.of(row)?;
-            f(row, self.call.text(0).value(row), &regex, global)
+            f(row, texts.value(row), regex, global)
         })
     }
+}
 
-    /// An integer argument that may be left out.
-    fn int(&self, position: usize, row: usize, default: i32, least: i32, name: &str) -> std::result::Result<usize, SqlError> {
-        let value = match self.call.arrays.get(position) {
-            Some(array) if *array.data_type() == DataType::Int32 => self.call.int4(position).value(row),
-            _ => default,
-        };
-        if value < least {
-            return Err(SqlError::new("22023", format!("invalid value for parameter \"{name}\": {value}")));
-        }
-        Ok(value as usize)
+/// An integer argument that may be left out.
+fn int(call: &Call, position: usize, row: usize, default: i32, least: i32, name: &str) -> std::result::Result<usize, SqlError> {
+    let value = match call.arrays.get(position) {
+        Some(array) if *array.data_type() == DataType::Int32 => call.int4(position).value(row),
+        _ => default,
+    };
+    if value < least {
+        return Err(SqlError::new("22023", format!("invalid value for parameter \"{name}\": {value}")));
     }
+    Ok(value as usize)
 }
 
 fn like(call: &Call) -> Result<ArrayRef> {
@@ -284,14 +283,14 @@ fn groups(found: &Found) -> Vec<Option<String>> {
     if found.count() == 1 { vec![text(0)] } else { (1..found.count()).map(text).collect() }
 }
 
-/// All matches, one after the other.
-fn matches<'t>(regex: &Expression, text: &'t str) -> impl Iterator<Item = std::result::Result<Found<'t>, SqlError>> {
-    let mut at = 0;
-    std::iter::from_fn(move || {
-        let found = (at <= text.len()).then(|| regex.captures_at(text, at).transpose()).flatten()?;
-        at = found.as_ref().map_or(text.len() + 1, |found| next_start(text, &found.whole()));
-        Some(found)
-    })
+/// The match from a byte on. `at` moves to where the search for the next match starts.
+fn next_match<'e, 't>(regex: &'e mut Expression, text: &'t str, at: &mut usize) -> Row<Found<'e, 't>> {
+    if *at > text.len() {
+        return Ok(None);
+    }
+    let Some(found) = regex.captures_at(text, *at)? else { return Ok(None) };
+    *at = next_start(text, &found.whole());
+    Ok(Some(found))
 }
 
 fn first_match(call: &Call) -> Result<ArrayRef> {
@@ -306,8 +305,14 @@ fn all_matches(call: &Call) -> Result<ArrayRef> {
     let mut lists = ListBuilder::new(inner).with_field(Arc::new(Field::new("item", DataType::List(item), true)));
     let patterns = Patterns::new(call, Some(2), "regexp_matches");
     let rows = patterns.rows(|_, text, regex, global| {
-        let found = matches(regex, text).take(if global { usize::MAX } else { 1 }).map(|found| Ok(groups(&found?)));
-        found.collect::<std::result::Result<Vec<_>, SqlError>>().map(Some)
+        let (mut all, mut at) = (Vec::new(), 0);
+        while let Some(found) = next_match(regex, text, &mut at)? {
+            all.push(groups(&found));
+            if !global {
+                break;
+            }
+        }
+        Ok(Some(all))
     });
     for row in wanted(rows) {
         for groups in row.map_err(sql_error)?.unwrap_or_default() {
@@ -321,9 +326,9 @@ fn all_matches(call: &Call) -> Result<ArrayRef> {
 fn split(call: &Call) -> Result<ArrayRef> {
     call.text_lists(Patterns::new(call, Some(2), "regexp_split_to_array").rows(|_, text, regex, _| {
         // A match of nothing at the start, at the end or right after a match does not split.
-        let (mut parts, mut from, mut last_end) = (vec![], 0, 0);
-        for found in matches(regex, text) {
-            let found = found?.whole();
+        let (mut parts, mut from, mut last_end, mut at) = (vec![], 0, 0, 0);
+        while let Some(found) = next_match(regex, text, &mut at)? {
+            let found = found.whole();
             if found.start < text.len() && found.end > last_end {
                 parts.push(Some(text[from..found.start].to_string()));
                 from = found.end;
@@ -337,14 +342,14 @@ fn split(call: &Call) -> Result<ArrayRef> {
 
 /// The byte that a character position (from 1) is at; the end for what is beyond it.
 fn byte_at(text: &str, character: usize) -> usize {
-    text.char_indices().nth(character.saturating_sub(1)).map_or(text.len(), |(at, _)| at)
+    prefix_bytes(text, character.saturating_sub(1))
 }
 
 fn count(call: &Call) -> Result<ArrayRef> {
     let patterns = Patterns::new(call, Some(3), "regexp_count");
     int4s(patterns.rows(|row, text, regex, _| {
-        let start = patterns.int(2, row, 1, 1, "start")?;
-        if start > text.chars().count() + 1 {
+        let start = int(call, 2, row, 1, 1, "start")?;
+        if start > characters::count(text) + 1 {
             return Ok(Some(0));
         }
         let mut found = 0;
@@ -369,8 +374,8 @@ fn next_start(text: &str, found: &Range<usize>) -> usize {
 }
 
 /// The n-th match from a start, and the part of it that is asked for.
-fn nth(regex: &Expression, text: &str, start: usize, n: usize, group: usize) -> Row<Range<usize>> {
-    if start > text.chars().count() + 1 {
+fn nth(regex: &mut Expression, text: &str, start: usize, n: usize, group: usize) -> Row<Range<usize>> {
+    if start > characters::count(text) + 1 {
         return Ok(None);
     }
     let mut at = byte_at(text, start);
@@ -387,63 +392,58 @@ fn nth(regex: &Expression, text: &str, start: usize, n: usize, group: usize) -> 
 fn substring(call: &Call) -> Result<ArrayRef> {
     let patterns = Patterns::new(call, Some(4), "regexp_substr");
     call.texts(patterns.rows(|row, text, regex, _| {
-        let (start, n) = (patterns.int(2, row, 1, 1, "start")?, patterns.int(3, row, 1, 1, "n")?);
-        let group = patterns.int(5, row, 0, 0, "subexpr")?;
-        Ok(nth(regex, text, start, n, group)?.map(|place| text[place].to_string()))
+        let (start, n) = (int(call, 2, row, 1, 1, "start")?, int(call, 3, row, 1, 1, "n")?);
+        let group = int(call, 5, row, 0, 0, "subexpr")?;
+        Ok(nth(regex, text, start, n, group)?.map(|place| &text[place]))
     }))
 }
 
 fn position(call: &Call) -> Result<ArrayRef> {
     let patterns = Patterns::new(call, Some(5), "regexp_instr");
     int4s(patterns.rows(|row, text, regex, _| {
-        let (start, n) = (patterns.int(2, row, 1, 1, "start")?, patterns.int(3, row, 1, 1, "n")?);
-        let end = patterns.int(4, row, 0, 0, "endoption")?;
+        let (start, n) = (int(call, 2, row, 1, 1, "start")?, int(call, 3, row, 1, 1, "n")?);
+        let end = int(call, 4, row, 0, 0, "endoption")?;
         if end > 1 {
             return Err(SqlError::new("22023", format!("invalid value for parameter \"endoption\": {end}")));
         }
-        let group = patterns.int(6, row, 0, 0, "subexpr")?;
+        let group = int(call, 6, row, 0, 0, "subexpr")?;
         let at = nth(regex, text, start, n, group)?.map(|place| if end == 1 { place.end } else { place.start });
-        Ok(Some(at.map_or(0, |at| text[..at].chars().count() as i32 + 1)))
+        Ok(Some(at.map_or(0, |at| characters::count(&text[..at]) as i32 + 1)))
     }))
 }
 
 fn replace(call: &Call) -> Result<ArrayRef> {
     // The fourth argument is flags, or where to start.
     let numbered = call.arrays.get(3).is_some_and(|a| *a.data_type() == DataType::Int32);
-    let patterns = Patterns::new(call, Some(if numbered { 5 } else { 3 }), "regexp_replace");
-    call.texts(patterns.rows(|row, text, regex, global| {
-        let (start, n) = if numbered { (patterns.int(3, row, 1, 1, "start")?, patterns.int(4, row, 1, 0, "n")?) } else { (1, 1) };
+    let mut patterns = Patterns::new(call, Some(if numbered { 5 } else { 3 }), "regexp_replace");
+    let (texts, replacements) = (call.text(0), call.text(2));
+    call.written(&mut |row, out| {
+        let (regex, global) = patterns.of(row)?;
+        let (start, n) = if numbered { (int(call, 3, row, 1, 1, "start")?, int(call, 4, row, 1, 0, "n")?) } else { (1, 1) };
         // Which one: all of them for `g` without a number, and for 0.
         let only = if n == 0 || global && call.arrays.len() < 5 { None } else { Some(n) };
-        let replacement = call.text(2).value(row);
-        let mut out = Growing::within(call.room);
-        let mut copied = 0;
-        let mut at = byte_at(text, start);
-        let mut seen = 0;
-        while at <= text.len()
-            && let Some(found) = regex.captures_at(text, at)?
-        {
-            let whole = found.whole();
+        let (text, replacement) = (texts.value(row), replacements.value(row));
+        let (mut at, mut copied, mut seen) = (byte_at(text, start), 0, 0);
+        while let Some(found) = next_match(regex, text, &mut at)? {
             seen += 1;
             if only.is_none_or(|n| n == seen) {
+                let whole = found.whole();
                 out.push(&text[copied..whole.start])?;
-                expand(replacement, &found, &mut out)?;
+                expand(replacement, &found, out)?;
                 copied = whole.end;
             }
             if only == Some(seen) {
                 break;
             }
-            at = next_start(text, &whole);
         }
-        out.push(&text[copied..])?;
-        Ok(Some(out.finish()))
-    }))
+        out.push(&text[copied..])
+    })
 }
 
 /// `\1` to `\9` are groups, `\&` the match.
 fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::Result<(), SqlError> {
     let mut rest = replacement;
-    while let Some(at) = rest.find('\\') {
+    while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
         out.push(&rest[..at])?;
         let mut after = rest[at + 1..].chars();
         match after.next() {
@@ -463,12 +463,9 @@ fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::R
 /// `substring(text SIMILAR pattern ESCAPE character)`
 pub(super) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
     let mut last: Option<(&str, &str, Expression)> = None;
-    call.texts((0..call.rows).map(|row| {
-        if call.arrays.iter().any(|a| a.is_null(row)) {
-            return Ok(None);
-        }
+    call.texts(call.strict(|row| {
         let (text, pattern, escape) = (call.text(0).value(row), call.text(1).value(row), call.text(2).value(row));
-        let regex = match last.take().filter(|(p, e, _)| *p == pattern && *e == escape) {
+        let mut regex = match last.take().filter(|(p, e, _)| *p == pattern && *e == escape) {
             Some((.., regex)) => regex,
             None => {
                 if escape.chars().nth(1).is_some() {
@@ -477,7 +474,7 @@ pub(super) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
                 for_call(call, &similar_pattern(pattern, escape.chars().next())?, Options::default())?
             }
         };
-        let found = regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1)).map(str::to_string));
+        let found = regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1)));
         last = Some((pattern, escape, regex));
         Ok(found)
     }))
@@ -485,7 +482,8 @@ pub(super) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
 
 /// `substring(text from pattern)`: the first group, or the whole match.
 pub(super) fn substring_by_pattern(call: &Call) -> Result<ArrayRef> {
-    call.texts(Patterns::new(call, None, "substring").rows(|_, text, regex, _| {
-        Ok(regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1)).map(str::to_string)))
-    }))
+    call.texts(
+        Patterns::new(call, None, "substring")
+            .rows(|_, text, regex, _| Ok(regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1))))),
+    )
 }

@@ -3,13 +3,17 @@
 //! DataFusion 55's ignore DISTINCT, and its `corr` of groups subtracts sums of squares, which leaves nothing of values that are large beside their
 //! differences. These keep sums of deviations, as [`variance`](super::variance) does.
 
-use arrow::array::{ArrayRef, AsArray};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, Float64Array, Int64Array};
+use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 
 use super::distinct_rows;
+use super::fold::{Fold, Rows, grouped, single};
 use super::native::sql_error;
 use crate::SqlError;
 
@@ -69,8 +73,15 @@ impl AggregateUDFImpl for Regression {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        let result = RESULTS.iter().find(|(name, _)| *name == self.name).map(|(_, result)| *result);
-        distinct_rows::accumulator(&args, Box::new(Pairs { sums: Sums::default(), result }))
+        distinct_rows::accumulator(&args, single(Pairs::of(self.name)))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        distinct_rows::groups_accumulator(&args, grouped(Pairs::of(self.name)))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -137,54 +148,71 @@ impl Sums {
 
 #[derive(Debug)]
 struct Pairs {
-    sums: Sums,
     /// `None` where they are only counted.
     result: Option<fn(&Sums) -> Option<f64>>,
 }
 
-/// The rows that have both values: `x` and `y`.
-fn pairs(values: &[ArrayRef]) -> impl Iterator<Item = (f64, f64)> {
-    values[1].as_primitive::<Float64Type>().iter().zip(values[0].as_primitive::<Float64Type>()).filter_map(|(x, y)| x.zip(y))
+impl Pairs {
+    fn of(function: &str) -> Pairs {
+        Pairs { result: RESULTS.iter().find(|(name, _)| *name == function).map(|(_, result)| *result) }
+    }
 }
 
-impl Accumulator for Pairs {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        if self.result.is_none() {
-            self.sums.pairs += pairs(values).count() as f64;
-            return Ok(());
-        }
-        pairs(values).try_for_each(|(x, y)| self.sums.add(x, y))
-    }
+/// The rows that lack one of the two values.
+fn incomplete(values: &[ArrayRef]) -> Option<NullBuffer> {
+    NullBuffer::union(values[0].nulls(), values[1].nulls())
+}
 
-    fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.sums.pairs -= pairs(values).count() as f64;
+/// Adds `step` to the number of pairs, for each row that has both values.
+fn count(values: &[ArrayRef], rows: &mut Rows<Pairs>, step: f64) -> Result<()> {
+    rows.each(incomplete(values).as_ref(), |sums, _| {
+        sums.pairs += step;
         Ok(())
+    })
+}
+
+impl Fold for Pairs {
+    type State = Sums;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        if self.result.is_none() {
+            return count(values, rows, 1.0);
+        }
+        let (y, x) = (values[0].as_primitive::<Float64Type>().values(), values[1].as_primitive::<Float64Type>().values());
+        rows.each(incomplete(values).as_ref(), |sums, row| sums.add(x[row], y[row]))
     }
 
-    fn supports_retract_batch(&self) -> bool {
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let [pairs, x, y, xx, yy, xy] = std::array::from_fn(|at| partial[at].as_primitive::<Float64Type>().values());
+        rows.each(partial[0].nulls(), |sums, row| {
+            sums.merge(Sums { pairs: pairs[row], x: x[row], y: y[row], xx: xx[row], yy: yy[row], xy: xy[row] })
+        })
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let column = |part: fn(&Sums) -> f64| -> ArrayRef { Arc::new(Float64Array::from_iter_values(states.iter().map(part))) };
+        Ok(vec![column(|s| s.pairs), column(|s| s.x), column(|s| s.y), column(|s| s.xx), column(|s| s.yy), column(|s| s.xy)])
+    }
+
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let Some(result) = self.result else {
+            return Ok(Arc::new(Int64Array::from_iter_values(states.iter().map(|sums| sums.pairs as i64))));
+        };
+        Ok(Arc::new(states.iter().map(|sums| result(sums).filter(|_| sums.pairs > 0.0)).collect::<Float64Array>()))
+    }
+
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        Ok(match self.result {
+            Some(result) => ScalarValue::Float64(result(state).filter(|_| state.pairs > 0.0)),
+            None => ScalarValue::Int64(Some(state.pairs as i64)),
+        })
+    }
+
+    fn can_retract(&self) -> bool {
         self.result.is_none()
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(match self.result {
-            Some(result) => ScalarValue::Float64(Some(&self.sums).filter(|sums| sums.pairs > 0.0).and_then(result)),
-            None => ScalarValue::Int64(Some(self.sums.pairs as i64)),
-        })
-    }
-
-    fn size(&self) -> usize {
-        size_of_val(self)
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let Sums { pairs, x, y, xx, yy, xy } = self.sums;
-        Ok([pairs, x, y, xx, yy, xy].map(ScalarValue::from).to_vec())
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        (0..states[0].len()).try_for_each(|row| {
-            let [pairs, x, y, xx, yy, xy] = std::array::from_fn(|at| states[at].as_primitive::<Float64Type>().value(row));
-            self.sums.merge(Sums { pairs, x, y, xx, yy, xy })
-        })
+    fn retract(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        count(values, rows, -1.0)
     }
 }

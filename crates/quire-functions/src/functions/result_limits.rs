@@ -1,6 +1,6 @@
 //! How much one call may make: of a value as much as in Postgres, of a batch what queries have left.
 
-use std::cell::RefCell;
+use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
 use datafusion::config::ConfigOptions;
@@ -15,6 +15,7 @@ pub(super) use crate::values::VALUE_BYTES_MAX;
 const STEP_BYTES: usize = 1 << 20;
 
 /// Bytes of a value that is to be made: 54000 when they are too many.
+#[inline]
 pub(super) fn requested(bytes: Option<usize>) -> Result<usize, SqlError> {
     bytes.filter(|bytes| *bytes <= VALUE_BYTES_MAX).ok_or_else(|| SqlError::new("54000", "requested length too large"))
 }
@@ -37,17 +38,25 @@ impl<'a> Growing<'a> {
     }
 
     /// Appends text.
+    #[inline]
     pub(super) fn push(&mut self, more: &str) -> Result<(), SqlError> {
-        self.grow(more.len())?;
-        self.text.push_str(more);
+        self.reserve(more.len())?.push_str(more);
         Ok(())
     }
 
     /// Appends so many blanks.
     pub(super) fn pad(&mut self, blanks: usize) -> Result<(), SqlError> {
-        self.grow(blanks)?;
-        self.text.extend(std::iter::repeat_n(' ', blanks));
+        self.reserve(blanks)?.extend(std::iter::repeat_n(' ', blanks));
         Ok(())
+    }
+
+    /// The text, with room for so many more bytes.
+    #[inline]
+    pub(super) fn reserve(&mut self, more: usize) -> Result<&mut String, SqlError> {
+        if self.text.len().saturating_add(more) > self.text.capacity().min(VALUE_BYTES_MAX) {
+            self.grow(more)?;
+        }
+        Ok(&mut self.text)
     }
 
     fn grow(&mut self, more: usize) -> Result<(), SqlError> {
@@ -55,11 +64,15 @@ impl<'a> Growing<'a> {
         if bytes > VALUE_BYTES_MAX {
             return Err(cannot_enlarge(self.text.len(), more));
         }
-        if bytes > self.text.capacity() {
-            self.room.fits(bytes.max(self.text.capacity() * 2))?;
-            self.text.reserve(more);
-        }
+        self.room.fits(bytes.max(self.text.capacity() * 2))?;
+        self.text.reserve(more);
         Ok(())
+    }
+
+    /// The text, for a caller that reads or empties it.
+    #[inline]
+    pub(super) fn text(&mut self) -> &mut String {
+        &mut self.text
     }
 
     pub(super) fn finish(self) -> String {
@@ -102,48 +115,40 @@ pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
 /// What a call takes of that memory while it makes its result. What it gives away then is counted by who keeps it.
 pub(super) struct Room<'a> {
     memory: Option<&'a Memory>,
-    taken: RefCell<Taken>,
-}
-
-#[derive(Default)]
-struct Taken {
-    reservation: Option<MemoryReservation>,
-    bytes: usize,
+    reservation: OnceCell<MemoryReservation>,
+    /// The size of the reservation, which every row compares with.
+    reserved: Cell<usize>,
+    taken: Cell<usize>,
 }
 
 impl<'a> Room<'a> {
     pub(super) fn of(config: &'a ConfigOptions) -> Room<'a> {
-        Room { memory: config.extensions.get::<Memory>(), taken: RefCell::default() }
+        Room { memory: config.extensions.get::<Memory>(), reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
     }
 
     /// Whether a value of so many bytes may be made, before it is: 53200 when there is no room for it.
+    #[inline]
     pub(super) fn fits(&self, bytes: usize) -> Result<(), SqlError> {
-        let mut taken = self.taken.borrow_mut();
-        let wanted = taken.bytes + bytes;
-        taken.reserve(self.memory, wanted)
+        let wanted = self.taken.get() + bytes;
+        if wanted < self.reserved.get() + STEP_BYTES { Ok(()) } else { self.reserve(wanted) }
     }
 
     /// Takes room for so many bytes more; 53200 when there is none.
+    #[inline]
     pub(super) fn take(&self, bytes: usize) -> Result<(), SqlError> {
-        let mut taken = self.taken.borrow_mut();
-        taken.bytes += bytes;
-        let wanted = taken.bytes;
-        taken.reserve(self.memory, wanted)
+        self.taken.set(self.taken.get() + bytes);
+        self.fits(0)
     }
-}
 
-impl Taken {
-    /// Sees that so much is reserved, in whole steps.
-    fn reserve(&mut self, memory: Option<&Memory>, bytes: usize) -> Result<(), SqlError> {
-        let reserved = self.reservation.as_ref().map_or(0, MemoryReservation::size);
-        if bytes < reserved + STEP_BYTES {
-            return Ok(());
-        }
-        let Some(Memory(pool)) = memory else { return Ok(()) };
-        let reservation = self.reservation.get_or_insert_with(|| MemoryConsumer::new("Function").register(pool));
+    /// Grows the reservation to at least so many bytes.
+    fn reserve(&self, bytes: usize) -> Result<(), SqlError> {
+        let Some(Memory(pool)) = self.memory else { return Ok(()) };
+        let reservation = self.reservation.get_or_init(|| MemoryConsumer::new("Function").register(pool));
         // A quarter more, so that the pool is asked seldom; if that is too much, what is needed.
-        let more = bytes - reserved;
-        reservation.try_grow(more + bytes / 4).or_else(|_| reservation.try_grow(more)).map_err(no_room)
+        let more = bytes - self.reserved.get();
+        reservation.try_grow(more + bytes / 4).or_else(|_| reservation.try_grow(more)).map_err(no_room)?;
+        self.reserved.set(reservation.size());
+        Ok(())
     }
 }
 

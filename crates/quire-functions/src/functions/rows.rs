@@ -1,22 +1,21 @@
 //! Functions about the rows of sub-queries: several values as one row, and the row of a sub-query that may have only one.
 
-use std::mem::size_of_val;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, StructArray, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StructArray, UInt32Array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::take;
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
-use datafusion::common::scalar::ScalarStructBuilder;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    TypeSignature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, GroupsAccumulator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 use quire_types::FIELD_SQL_TYPE;
 
+use super::fold::{Fold, Kept, Rows, grouped, single};
 use super::native::sql_error;
 use crate::SqlError;
 
@@ -244,8 +243,15 @@ impl AggregateUDFImpl for FirstRow {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        let DataType::Struct(fields) = args.return_field.data_type() else { return Err(internal("a row is a struct")) };
-        Ok(Box::new(First { fields: fields.clone(), value: None, more: false }))
+        Ok(single(First::of(&args)?))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(grouped(First::of(&args)?))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -256,51 +262,58 @@ impl AggregateUDFImpl for FirstRow {
 #[derive(Debug)]
 struct First {
     fields: Fields,
-    value: Option<ScalarValue>,
-    more: bool,
 }
 
 impl First {
-    fn add(&mut self, value: ScalarValue, more: bool) {
-        self.more |= more || self.value.is_some();
-        self.value.get_or_insert_with(|| value.compacted());
+    fn of(args: &AccumulatorArgs) -> Result<First> {
+        let DataType::Struct(fields) = args.return_field.data_type() else { return Err(internal("a row is a struct")) };
+        Ok(First { fields: fields.clone() })
     }
 }
 
-impl Accumulator for First {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let values = &values[0];
-        if !values.is_empty() {
-            self.add(ScalarValue::try_from_array(values, 0)?, values.len() > 1);
+#[derive(Debug, Default)]
+struct Found {
+    value: Option<Kept>,
+    more: bool,
+}
+
+impl Found {
+    fn add(&mut self, values: &ArrayRef, row: usize, more: bool) -> Result<()> {
+        self.more |= more || self.value.is_some();
+        if self.value.is_none() {
+            self.value = Some(Kept::of(values, row)?);
         }
         Ok(())
     }
+}
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        match &self.value {
-            None => ScalarValue::try_from(&DataType::Struct(self.fields.clone())),
-            Some(value) => ScalarStructBuilder::new()
-                .with_scalar(&self.fields[0], value.clone())
-                .with_scalar(&self.fields[1], ScalarValue::Boolean(Some(self.more)))
-                .build(),
-        }
+impl Fold for First {
+    type State = Found;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        rows.each(None, |found, row| found.add(&values[0], row, false))
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.value.as_ref().map_or(0, ScalarValue::size)
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let firsts = partial[0].as_struct();
+        let more = firsts.column(1).as_boolean();
+        rows.each(firsts.nulls(), |found, row| found.add(firsts.column(0), row, more.value(row)))
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![self.evaluate()?])
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let values = Kept::column(self.fields[0].data_type(), states.iter().map(|found| found.value.as_ref()).collect())?;
+        let more: ArrayRef = Arc::new(states.iter().map(|found| found.value.is_some().then_some(found.more)).collect::<BooleanArray>());
+        let nulls = more.nulls().cloned();
+        Ok(vec![Arc::new(StructArray::try_new(self.fields.clone(), vec![values, more], nulls)?)])
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let rows = states[0].as_struct();
-        for row in (0..rows.len()).filter(|row| rows.is_valid(*row)) {
-            let more = rows.column(1).as_boolean().value(row);
-            self.add(ScalarValue::try_from_array(rows.column(0), row)?, more);
-        }
-        Ok(())
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(self.partial(states)?.remove(0))
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.value.as_ref().map_or(0, |kept| kept.bytes)
     }
 }
 

@@ -27,6 +27,7 @@ use super::native::{Call, no_function, sql_error};
 use super::overloads::{Form, Function, Gives, Kind, form};
 use crate::SqlError;
 use crate::values::Home;
+use crate::values::datetime::Offsets;
 use crate::values::exact::{Cut, Exact as Number};
 
 use Kind::{Exact, Int4, Int8, Interval, Timestamp, Timestamptz};
@@ -91,6 +92,7 @@ impl Series {
     /// The next so many values, fewer at the end.
     fn take(&mut self, most: usize) -> std::result::Result<Vec<i128>, SqlError> {
         let mut values = vec![];
+        let mut offsets: Option<Offsets> = None;
         while let Some(value) = self.next.filter(|v| if self.forward { *v <= self.stop } else { *v >= self.stop }) {
             if values.len() == most {
                 return Ok(values);
@@ -105,7 +107,7 @@ impl Series {
                     // What is infinite stays so, and its series has no end.
                     let micros = i64::try_from(value).unwrap_or(i64::MAX);
                     let moved = match zone {
-                        Some(zone) => add_interval_in(micros, *span, zone)?,
+                        Some(zone) => add_interval_in(micros, *span, offsets.get_or_insert_with(|| Offsets::of(zone.as_str())))?,
                         None => add_interval(micros, *span).ok_or_else(|| out_of_range(SqlType::Timestamp))?,
                     };
                     Some(moved.into())

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
@@ -16,6 +16,7 @@ use datafusion::physical_expr::expressions::Literal;
 use quire_types::SqlType;
 
 use super::array_agg::in_asked_order;
+use super::fold::{Fold, Rows, grouped, single};
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
 use super::native::sql_error;
 use super::result_limits::requested;
@@ -64,7 +65,7 @@ impl AggregateUDFImpl for Bounded {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if is_bytes(args.return_field.data_type()) {
-            return Ok(Box::new(JoinedBytes::of(&args)?));
+            return Ok(single(JoinedBytes::of(&args)?));
         }
         if is_ordered(&args) {
             return Ok(Box::new(OneGroup::of(in_order(&args)?)));
@@ -73,10 +74,16 @@ impl AggregateUDFImpl for Bounded {
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        !is_bytes(args.return_field.data_type()) && (is_ordered(&args) || self.function.groups_accumulator_supported(args))
+        match is_bytes(args.return_field.data_type()) {
+            true => JoinedBytes::of(&args).is_ok(),
+            false => is_ordered(&args) || self.function.groups_accumulator_supported(args),
+        }
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        if is_bytes(args.return_field.data_type()) {
+            return Ok(grouped(JoinedBytes::of(&args)?));
+        }
         if is_ordered(&args) {
             return Ok(Box::new(in_order(&args)?));
         }
@@ -168,7 +175,6 @@ pub(super) fn append(joined: &mut Option<Vec<u8>>, between: &[u8], bytes: &[u8])
 #[derive(Debug)]
 struct JoinedBytes {
     between: Vec<u8>,
-    joined: Option<Vec<u8>>,
 }
 
 impl JoinedBytes {
@@ -178,30 +184,38 @@ impl JoinedBytes {
             return Err(sql_error(SqlError::unsupported("this string_agg of bytea")));
         };
         let between = between.value().try_as_str().flatten().map(as_bytes).transpose().map_err(sql_error)?;
-        Ok(JoinedBytes { between: between.unwrap_or_default(), joined: None })
+        Ok(JoinedBytes { between: between.unwrap_or_default() })
     }
 }
 
-impl Accumulator for JoinedBytes {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+impl Fold for JoinedBytes {
+    type State = Option<Vec<u8>>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = cast(&values[0], &DataType::BinaryView)?;
-        values.as_binary_view().iter().flatten().try_for_each(|bytes| append(&mut self.joined, &self.between, bytes)).map_err(sql_error)
+        let values = values.as_binary_view();
+        rows.each(values.nulls(), |joined, row| append(joined, &self.between, values.value(row)).map_err(sql_error))
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::BinaryView(self.joined.clone()))
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        self.update(partial, rows)
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self) + self.between.capacity() + self.joined.as_ref().map_or(0, Vec::capacity)
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        Ok(vec![Arc::new(states.iter().map(|joined| joined.as_deref()).collect::<BinaryViewArray>())])
     }
 
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![ScalarValue::BinaryView(self.joined.take())])
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(self.partial(states)?.remove(0))
     }
 
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.update_batch(states)
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.as_ref().map_or(0, Vec::capacity)
+    }
+
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        Ok(ScalarValue::BinaryView(state.clone()))
     }
 }
 

@@ -1,22 +1,27 @@
-//! Functions that make longer texts of texts: how long is known before there is memory taken for them.
+//! Functions that make new texts of texts. They ask for room before they allocate a long one.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use foldhash::HashMap;
+use memchr::memmem::Finder;
 
+use super::characters::{self, is_ascii, prefix_bytes};
 use super::column_builders::Row;
 use super::native::Call;
-use super::overloads::{Function, Gives, Kind, each1, each2, each3, form};
-use super::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, joined, requested};
+use super::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
+use super::prepared::Prepared;
+use super::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, requested};
 use crate::SqlError;
 
 use Kind::{Int4, Text};
 
 /// A character takes up to so many bytes, which is what Postgres reckons with.
 const CHARACTER_BYTES_MAX: usize = 4;
+/// If a result of `replace` could be longer than this, a first search measures it, so that it is refused early or allocated once.
+const UNMEASURED_BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let text = Gives::Is(Text);
@@ -33,7 +38,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
             vec![form(&[Text, Int4], text, |call| padded(call, false)), form(&[Text, Int4, Text], text, |call| padded(call, false))],
         ),
         Function::udf("replace", vec![form(&[Text, Text, Text], text, replace)]),
-        Function::udf("translate", vec![form(&[Text, Text, Text], text, translate)]),
+        Function::udf("translate", vec![costly(&[Text, Text, Text], text, translate)]),
     ]
 }
 
@@ -43,10 +48,41 @@ pub fn concatenation() -> ScalarUDF {
 }
 
 fn concatenate(call: &Call) -> Result<ArrayRef> {
-    call.texts(each2(call.text(0), call.text(1), |left, right| {
-        requested(left.len().checked_add(right.len()))?;
-        joined([left, right].into_iter(), "").map(Some)
-    }))
+    let (lefts, rights) = (call.text(0), call.text(1));
+    call.written(&mut |row, out| {
+        let (left, right) = (lefts.value(row), rights.value(row));
+        let out = out.reserve(requested(left.len().checked_add(right.len()))?)?;
+        out.push_str(left);
+        out.push_str(right);
+        Ok(())
+    })
+}
+
+pub(super) fn lower(call: &Call) -> Result<ArrayRef> {
+    recased(call, str::make_ascii_lowercase, |letter| letter.to_lowercase().next().unwrap_or(letter))
+}
+
+pub(super) fn upper(call: &Call) -> Result<ArrayRef> {
+    recased(call, str::make_ascii_uppercase, |letter| {
+        let mut upper = letter.to_uppercase();
+        if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }
+    })
+}
+
+/// Changes the case letter by letter, as PostgreSQL does: no letter depends on those around it, or becomes two.
+fn recased(call: &Call, of_ascii: fn(&mut str), of_letter: fn(char) -> char) -> Result<ArrayRef> {
+    let texts = call.text(0);
+    call.written(&mut |row, out| {
+        let text = texts.value(row);
+        let out = out.reserve(text.len())?;
+        if is_ascii(text.as_bytes()) {
+            out.push_str(text);
+            of_ascii(out.as_mut_str());
+        } else {
+            out.extend(text.chars().map(of_letter));
+        }
+        Ok(())
+    })
 }
 
 /// The character of a number. No text has that of 0.
@@ -74,25 +110,23 @@ fn repeat(call: &Call) -> Result<ArrayRef> {
 /// Text with as many characters as are asked for: blanks are added, or another text again and again, or its end is cut off.
 fn padded(call: &Call, before: bool) -> Result<ArrayRef> {
     let fills = (call.arrays.len() > 2).then(|| call.text(2));
-    call.texts((0..call.rows).map(|row| {
-        if call.arrays.iter().any(|a| a.is_null(row)) {
-            return Ok(None);
-        }
-        let (text, fill) = (call.text(0).value(row), fills.map_or(" ", |fills| fills.value(row)));
-        pad(call, text, usize::try_from(call.int4(1).value(row)).unwrap_or(0), fill, before)
+    let (texts, lengths) = (call.text(0), call.int4(1));
+    call.texts(call.strict(|row| {
+        let fill = fills.map_or(" ", |fills| fills.value(row));
+        pad(call, texts.value(row), usize::try_from(lengths.value(row)).unwrap_or(0), fill, before)
     }))
 }
 
 fn pad<'t>(call: &Call, text: &'t str, length: usize, fill: &str, before: bool) -> Row<Cow<'t, str>> {
-    let end = text.char_indices().nth(length).map_or(text.len(), |(at, _)| at);
-    let text = &text[..end];
-    let missing = if fill.is_empty() { 0 } else { length - text.chars().count() };
-    requested((text.chars().count() + missing).checked_mul(CHARACTER_BYTES_MAX))?;
+    let text = &text[..prefix_bytes(text, length)];
+    let kept = characters::count(text);
+    let missing = if fill.is_empty() { 0 } else { length - kept };
+    requested((kept + missing).checked_mul(CHARACTER_BYTES_MAX))?;
     if missing == 0 {
         return Ok(Some(Cow::Borrowed(text)));
     }
     let (times, rest) = (missing / fill.chars().count(), missing % fill.chars().count());
-    let rest = &fill[..fill.char_indices().nth(rest).map_or(fill.len(), |(at, _)| at)];
+    let rest = &fill[..prefix_bytes(fill, rest)];
     let bytes = text.len() + fill.len() * times + rest.len();
     call.room.fits(bytes)?;
     let mut out = String::with_capacity(bytes);
@@ -107,36 +141,48 @@ fn pad<'t>(call: &Call, text: &'t str, length: usize, fill: &str, before: bool) 
     Ok(Some(Cow::Owned(out)))
 }
 
+/// The byte positions at which a needle occurs, from the left and without overlaps. An empty needle occurs nowhere.
+#[inline]
+pub(super) fn occurrences(needle: &Finder, text: &str) -> impl Iterator<Item = usize> {
+    let (width, mut from) = (needle.needle().len(), 0usize);
+    std::iter::from_fn(move || {
+        let at: usize = from + needle.find(&text.as_bytes()[from..])?;
+        from = at + width;
+        (width > 0).then_some(at)
+    })
+}
+
 fn replace(call: &Call) -> Result<ArrayRef> {
-    call.texts(each3(call.text(0), call.text(1), call.text(2), |text, from, to| {
-        if from.is_empty() || !text.contains(from) {
-            return Ok(Some(Cow::Borrowed(text)));
+    let (texts, mut needles, replacements) = (call.text(0), Prepared::<Finder>::new(call.text(1)), call.text(2));
+    call.written(&mut |row, out| {
+        let from: &Finder = needles.at(row, |from| Ok(Finder::new(from)))?;
+        let (text, to, width) = (texts.value(row), replacements.value(row), from.needle().len());
+        if text.len().saturating_mul(to.len().max(1)) > UNMEASURED_BYTES_MAX {
+            let found = occurrences(from, text).count();
+            let (kept, new) = (text.len() - found * width, to.len().saturating_mul(found));
+            if kept.saturating_add(new) > VALUE_BYTES_MAX {
+                return Err(cannot_enlarge(kept, new));
+            }
+            out.reserve(kept + new)?;
         }
-        let found = text.matches(from).count();
-        let kept = text.len() - found * from.len();
-        let bytes = to.len().checked_mul(found).and_then(|new| new.checked_add(kept));
-        let bytes = bytes.filter(|bytes| *bytes <= VALUE_BYTES_MAX).ok_or_else(|| cannot_enlarge(kept, to.len().saturating_mul(found)))?;
-        call.room.fits(bytes)?;
-        let mut out = String::with_capacity(bytes);
         let mut copied = 0;
-        for (at, found) in text.match_indices(from) {
-            out.push_str(&text[copied..at]);
-            out.push_str(to);
-            copied = at + found.len();
+        for at in occurrences(from, text) {
+            out.push(&text[copied..at])?;
+            out.push(to)?;
+            copied = at + width;
         }
-        out.push_str(&text[copied..]);
-        Ok(Some(Cow::Owned(out)))
-    }))
+        out.push(&text[copied..])
+    })
 }
 
 /// Each character that the second text has becomes the one in its place in the third, or goes.
 fn translate(call: &Call) -> Result<ArrayRef> {
     // Nearly always all rows have the same texts.
-    let known = std::cell::RefCell::new((String::new(), String::new(), HashMap::new()));
+    let known = std::cell::RefCell::new((String::new(), String::new(), HashMap::<char, Option<char>>::default()));
     call.texts(each3(call.text(0), call.text(1), call.text(2), |text, from, to| {
         let mut known = known.borrow_mut();
         if known.0 != from || known.1 != to {
-            let mut becomes = HashMap::new();
+            let mut becomes = HashMap::<char, Option<char>>::default();
             let mut others = to.chars();
             for c in from.chars() {
                 let other = others.next();

@@ -4,13 +4,17 @@ use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility, lit};
+use memchr::memmem::Finder;
 use quire_types::SqlType;
 
+use super::characters::{self, prefix_bytes};
 use super::column_builders::{Row, int4s};
 use super::native::{Call, sql_error};
-use super::overloads::{Function, Gives, Kind, each1, each3, form, variadic};
+use super::overloads::{Function, Gives, Kind, costly, each1, form, variadic};
+use super::prepared::Prepared;
 use super::regexp::{substring_by_pattern, substring_by_similar};
 use super::result_limits::{self, Growing, Room};
+use super::strings::occurrences;
 use super::{bits, geometry, text_search};
 use crate::values::Home;
 use crate::{SqlError, quoted, values};
@@ -37,6 +41,7 @@ fn too_long() -> SqlError {
     SqlError::new("22003", "integer out of range")
 }
 
+#[inline]
 fn length(value: usize) -> Row<i32> {
     i32::try_from(value).map(Some).map_err(|_| too_long())
 }
@@ -53,10 +58,10 @@ fn octets(call: &Call, times: usize) -> Result<ArrayRef> {
 }
 
 fn lengths() -> Vec<ScalarUDF> {
-    let characters = |call: &Call| int4s(each1(call.text(0), |text| length(text.chars().count())));
+    let of_text = |call: &Call| int4s(each1(call.text(0), |text| length(characters::count(text))));
     let forms = || {
         vec![
-            form(&[Text], Gives::Is(Int4), characters),
+            form(&[Text], Gives::Is(Int4), of_text),
             form(&[Bytea], Gives::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len())))),
             bits::length(),
         ]
@@ -83,6 +88,7 @@ fn lengths() -> Vec<ScalarUDF> {
 }
 
 /// The part from a position (from 1, and perhaps before it) of so many: where it begins, from 0, and how many there are to take.
+#[inline]
 fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize, usize), SqlError> {
     let start = i64::from(start);
     let Some(count) = count else { return Ok(((start - 1).max(0) as usize, usize::MAX)) };
@@ -95,37 +101,19 @@ fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize, usize), S
 }
 
 fn cut(text: &str, (skip, take): (usize, usize)) -> &str {
-    if text.is_ascii() {
-        let from = skip.min(text.len());
-        return &text[from..from.saturating_add(take).min(text.len())];
-    }
-    let from = text.char_indices().nth(skip).map_or(text.len(), |(at, _)| at);
-    let rest = &text[from..];
-    &rest[..rest.char_indices().nth(take).map_or(rest.len(), |(at, _)| at)]
+    let rest = &text[prefix_bytes(text, skip)..];
+    &rest[..prefix_bytes(rest, take)]
 }
 
 fn substring(call: &Call) -> Result<ArrayRef> {
     let counts = (call.arrays.len() > 2).then(|| call.int4(2));
-    let texts = call.text(0);
-    let starts = call.int4(1);
-    let mut out = arrow::array::StringViewBuilder::with_capacity(call.rows);
-    for row in 0..call.rows {
-        if call.arrays.iter().any(|a| a.is_null(row)) {
-            out.append_null();
-            continue;
-        }
-        let part = part(starts.value(row), counts.map(|c| c.value(row))).map_err(sql_error)?;
-        out.append_value(cut(texts.value(row), part));
-    }
-    Ok(std::sync::Arc::new(out.finish()))
+    let (texts, starts) = (call.text(0), call.int4(1));
+    call.texts(call.strict(|row| Ok(Some(cut(texts.value(row), part(starts.value(row), counts.map(|c| c.value(row)))?)))))
 }
 
 fn bytes_part(call: &Call) -> Result<ArrayRef> {
     let counts = (call.arrays.len() > 2).then(|| call.int4(2));
-    call.blobs((0..call.rows).map(|row| {
-        if call.arrays.iter().any(|a| a.is_null(row)) {
-            return Ok(None);
-        }
+    call.blobs(call.strict(|row| {
         let (skip, take) = part(call.int4(1).value(row), counts.map(|c| c.value(row)))?;
         let bytes = call.bytes(0).value(row);
         let from = skip.min(bytes.len());
@@ -134,20 +122,34 @@ fn bytes_part(call: &Call) -> Result<ArrayRef> {
 }
 
 /// The field at a place from 1, or from -1 at the end. Separators are found from the start in either case.
-fn field<'t>(text: &'t str, separator: &str, place: i64) -> Row<&'t str> {
+#[inline]
+fn field<'t>(text: &'t str, separator: &Finder, place: i64) -> Row<&'t str> {
     if place == 0 {
         return Err(SqlError::new("22023", "field position must not be zero"));
     }
     let distance = usize::try_from(place.unsigned_abs()).unwrap_or(usize::MAX);
-    if separator.is_empty() {
+    let width = separator.needle().len();
+    if width == 0 {
         return Ok(Some(if distance == 1 { text } else { "" }));
     }
-    let before = if place > 0 { Some(distance - 1) } else { text.split(separator).count().checked_sub(distance) };
-    Ok(Some(before.and_then(|before| text.split(separator).nth(before)).unwrap_or("")))
+    let before = if place > 0 { Some(distance - 1) } else { (occurrences(separator, text).count() + 1).checked_sub(distance) };
+    let Some(before) = before else { return Ok(Some("")) };
+    let (mut separators, mut start) = (occurrences(separator, text), 0);
+    for _ in 0..before {
+        let Some(at) = separators.next() else { return Ok(Some("")) };
+        start = at + width;
+    }
+    Ok(Some(&text[start..separators.next().unwrap_or(text.len())]))
 }
 
 fn split_part() -> ScalarUDF {
-    let fields = |call: &Call| call.texts(each3(call.text(0), call.text(1), call.int8(2), field));
+    let fields = |call: &Call| {
+        let (texts, mut separators, places) = (call.text(0), Prepared::<Finder>::new(call.text(1)), call.int8(2));
+        call.texts(call.strict(|row| {
+            let separator = separators.at(row, |separator| Ok(Finder::new(separator)))?;
+            field(texts.value(row), separator, places.value(row))
+        }))
+    };
     Function::udf("split_part", vec![form(&[Text, Text, Int8], Gives::Is(Text), fields)])
 }
 
@@ -163,8 +165,8 @@ fn substrings() -> Vec<ScalarUDF> {
         ]
     };
     let mut with_patterns = forms();
-    with_patterns.push(form(&[Text, Text], Gives::Is(Text), substring_by_pattern));
-    with_patterns.push(form(&[Text, Text, Text], Gives::Is(Text), substring_by_similar));
+    with_patterns.push(costly(&[Text, Text], Gives::Is(Text), substring_by_pattern));
+    with_patterns.push(costly(&[Text, Text, Text], Gives::Is(Text), substring_by_similar));
     vec![Function::udf("substring", with_patterns), Function::udf("substr", forms()), overlay()]
 }
 
@@ -200,10 +202,7 @@ fn gap(call: &Call, row: usize, length: usize) -> std::result::Result<(usize, us
 }
 
 fn overlaid(call: &Call) -> Result<ArrayRef> {
-    call.texts((0..call.rows).map(|row| {
-        if call.arrays.iter().any(|array| array.is_null(row)) {
-            return Ok(None);
-        }
+    call.texts(call.strict(|row| {
         let (value, new) = (call.text(0).value(row), call.text(1).value(row));
         let (before, after) = gap(call, row, new.chars().count())?;
         Ok(Some(format!("{}{new}{}", cut(value, (0, before)), cut(value, (after, usize::MAX)))))
@@ -211,10 +210,7 @@ fn overlaid(call: &Call) -> Result<ArrayRef> {
 }
 
 fn overlaid_bytes(call: &Call) -> Result<ArrayRef> {
-    call.blobs((0..call.rows).map(|row| {
-        if call.arrays.iter().any(|array| array.is_null(row)) {
-            return Ok(None);
-        }
+    call.blobs(call.strict(|row| {
         let (value, new) = (call.bytes(0).value(row), call.bytes(1).value(row));
         let (before, after) = gap(call, row, new.len())?;
         Ok(Some([&value[..before.min(value.len())], new, &value[after.min(value.len())..]].concat()))

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, ScalarUDF};
 use super::column_builders::{Row, bools, int4s, wanted};
 use super::json_parts::{Paths, each_path};
 use super::native::{Call, plain, sql_error};
-use super::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
+use super::overloads::{Form, Function, Gives, Kind, costly, each1, each2, each3, form};
 use crate::text_search::{
     Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, matches, rank, rank_by_covers, weight,
 };
@@ -138,8 +138,8 @@ fn makers() -> Vec<ScalarUDF> {
         Function::udf(
             "to_tsvector",
             vec![
-                form(&[Text, Text], vector, of_text),
-                form(&[Text], vector, of_text),
+                costly(&[Text, Text], vector, of_text),
+                costly(&[Text], vector, of_text),
                 form(&[Text, Json], vector, of_document),
                 form(&[Text, Jsonb], vector, of_document),
                 form(&[Json], vector, of_document),

@@ -5,7 +5,7 @@ use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use super::column_builders::{Row, bools};
-use super::overloads::{Function, Gives, Kind, each1, each2, form};
+use super::overloads::{Function, Gives, Kind, costly, each1, each2};
 use crate::SqlError;
 
 use Kind::{Bool, Text};
@@ -15,19 +15,19 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "normalize",
             vec![
-                form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |text| normalized(text, "NFC").map(Some)))),
-                form(&[Text, Text], Gives::Is(Text), |call| {
+                costly(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |text| normalized(text, "NFC").map(Some)))),
+                costly(&[Text, Text], Gives::Is(Text), |call| {
                     call.texts(each2(call.text(0), call.text(1), |text, name| normalized(text, name).map(Some)))
                 }),
             ],
         ),
         Function::udf(
             "is_normalized",
-            vec![form(&[Text, Text], Gives::Is(Bool), |call| {
+            vec![costly(&[Text, Text], Gives::Is(Bool), |call| {
                 bools(each2(call.text(0), call.text(1), |text, name| normalized(text, name).map(|normal| Some(normal == text))))
             })],
         ),
-        Function::udf("unaccent", vec![form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), unaccent)))]),
+        Function::udf("unaccent", vec![costly(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), unaccent)))]),
     ]
 }
 

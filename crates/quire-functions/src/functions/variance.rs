@@ -1,26 +1,30 @@
 //! Variances and standard deviations: of integers and numerics exactly, and as numeric; of floats as floats.
 
-use std::mem::size_of_val;
+use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
+use arrow::array::{Array, ArrayRef, AsArray, Decimal256Array, Float64Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Float64Type, Int64Type, i256};
+use dashu_int::IBig;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use quire_kit::cancel;
 
 use super::distinct_rows;
+use super::fold::{Fold, Rows, grouped, single};
 use super::native::{is_decimal, is_float, is_int, no_function, sql_error};
 use crate::SqlError;
-use crate::values::exact::{Decimal, Exact as Number};
+use crate::values::exact::{Column, Exact, Short, Sum};
 
 /// Digits that a sum may have.
 const SUM_DIGITS: u8 = 76;
 
 /// Aggregates under all their names.
 pub(super) fn udafs() -> Vec<AggregateUDF> {
-    let of =
-        |name, root, sample| AggregateUDF::from(Variance { name, root, sample, signature: Signature::user_defined(Volatility::Immutable) });
+    let of = |name, root, sample| {
+        AggregateUDF::from(Variance { name, measure: Measure { root, sample }, signature: Signature::user_defined(Volatility::Immutable) })
+    };
     vec![
         of("var_samp", false, true),
         of("variance", false, true),
@@ -34,11 +38,16 @@ pub(super) fn udafs() -> Vec<AggregateUDF> {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Variance {
     name: &'static str,
+    measure: Measure,
+    signature: Signature,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Measure {
     /// The square root of the variance.
     root: bool,
     /// Over one less than the number of values.
     sample: bool,
-    signature: Signature,
 }
 
 impl AggregateUDFImpl for Variance {
@@ -65,15 +74,25 @@ impl AggregateUDFImpl for Variance {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        let (root, sample) = (self.root, self.sample);
         let of_all = match args.expr_fields[0].data_type() {
-            DataType::Decimal128(_, scale) => {
-                Box::new(Exact { root, sample, scale: *scale, count: 0, sum: i256::ZERO, squares: i256::ZERO }) as Box<dyn Accumulator>
-            }
-            DataType::LargeBinary => Box::new(Long { root, sample, count: 0, sum: Number::ZERO, squares: Number::ZERO }),
-            _ => Box::new(Floating { root, sample, count: 0.0, sum: 0.0, deviations: 0.0 }),
+            DataType::Decimal128(_, scale) => single(OfDecimals { measure: self.measure, scale: *scale }),
+            DataType::LargeBinary => single(OfNumerics(self.measure)),
+            _ => single(OfFloats(self.measure)),
         };
         distinct_rows::accumulator(&args, of_all)
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        let of_all = match args.expr_fields[0].data_type() {
+            DataType::Decimal128(_, scale) => grouped(OfDecimals { measure: self.measure, scale: *scale }),
+            DataType::LargeBinary => grouped(OfNumerics(self.measure)),
+            _ => grouped(OfFloats(self.measure)),
+        };
+        distinct_rows::groups_accumulator(&args, of_all)
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -99,149 +118,175 @@ fn overflow() -> DataFusionError {
     sql_error(SqlError::new("22003", "value overflows numeric format"))
 }
 
-/// Sums of unscaled values and of their squares.
-#[derive(Debug)]
-struct Exact {
-    root: bool,
-    sample: bool,
-    scale: i8,
-    count: i64,
-    sum: i256,
-    squares: i256,
-}
-
-impl Exact {
-    fn add(&mut self, values: &Decimal128Array, sign: i64) -> Result<()> {
-        for value in values.iter().flatten() {
-            let value = i256::from_i128(value);
-            let square = value.checked_mul(value).ok_or_else(overflow)?;
-            let (sum, squares) = if sign > 0 {
-                (self.sum.checked_add(value), self.squares.checked_add(square))
-            } else {
-                (self.sum.checked_sub(value), self.squares.checked_sub(square))
-            };
-            (self.sum, self.squares) = sum.zip(squares).ok_or_else(overflow)?;
-            self.count += sign;
+impl Measure {
+    /// Appends the result for `count` values. `short` has their sum and the sum of their squares if both fit; else `long` makes them.
+    fn push(self, column: &mut Column, count: i64, short: Option<(Short, Short)>, long: &dyn Fn() -> (Exact, Exact)) -> Result<()> {
+        let degrees = count - i64::from(self.sample);
+        if degrees <= 0 {
+            column.push_null();
+        } else if let Some(result) = short.and_then(|(sum, squares)| Short::variance(count, degrees, sum, squares, self.root)) {
+            column.push_short(result);
+        } else {
+            cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
+            let (sum, squares) = long();
+            column.push(&Exact::variance(count, degrees, &sum, &squares, self.root)).map_err(sql_error)?;
         }
         Ok(())
     }
+}
 
-    fn result(&self) -> Result<ScalarValue> {
-        let number = |unscaled: i256, scale: usize| {
-            let text = unscaled.to_string();
-            Decimal::parse_whole(&text, scale).map(Number::from).ok_or_else(overflow)
+/// The number of values, their sum and the sum of their squares.
+#[derive(Debug, Default)]
+struct Moments<T> {
+    count: i64,
+    sum: T,
+    squares: T,
+}
+
+impl Moments<i256> {
+    #[inline]
+    fn add(&mut self, count: i64, sum: i256, squares: i256) -> Result<()> {
+        let (Some(sum), Some(squares)) = (self.sum.checked_add(sum), self.squares.checked_add(squares)) else { return Err(overflow()) };
+        *self = Moments { count: self.count + count, sum, squares };
+        Ok(())
+    }
+}
+
+#[inline]
+fn square(value: i128) -> i256 {
+    let (low, high) = value.unsigned_abs().carrying_mul(value.unsigned_abs(), 0);
+    i256::from_parts(low, high as i128)
+}
+
+/// Integers and numerics of one scale are added up unscaled.
+#[derive(Debug)]
+struct OfDecimals {
+    measure: Measure,
+    scale: i8,
+}
+
+impl Fold for OfDecimals {
+    type State = Moments<i256>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let unscaled = values[0].as_primitive::<Decimal128Type>().values();
+        rows.each(values[0].nulls(), |state, row| state.add(1, i256::from_i128(unscaled[row]), square(unscaled[row])))
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let counts = partial[0].as_primitive::<Int64Type>().values();
+        let (sums, squares) = (partial[1].as_primitive::<Decimal256Type>().values(), partial[2].as_primitive::<Decimal256Type>().values());
+        rows.each(partial[0].nulls(), |state, row| state.add(counts[row], sums[row], squares[row]))
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let wide = |part: fn(&Moments<i256>) -> i256| -> ArrayRef {
+            Arc::new(Decimal256Array::from_iter_values(states.iter().map(part)).with_data_type(DataType::Decimal256(SUM_DIGITS, 0)))
         };
-        let scale = self.scale.max(0) as usize;
-        shown(self.count, &number(self.sum, scale)?, &number(self.squares, 2 * scale)?, self.sample, self.root)
-    }
-}
-
-fn shown(count: i64, sum: &Number, squares: &Number, sample: bool, root: bool) -> Result<ScalarValue> {
-    let value = Number::variance(count, sum, squares, sample, root).map_err(sql_error)?;
-    let bytes = value.as_ref().map(Number::bytes).transpose().map_err(|e| sql_error(SqlError::from(e)))?;
-    Ok(ScalarValue::LargeBinary(bytes))
-}
-
-impl Accumulator for Exact {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.add(values[0].as_primitive::<Decimal128Type>(), 1)
+        let counts: ArrayRef = Arc::new(Int64Array::from_iter_values(states.iter().map(|state| state.count)));
+        Ok(vec![counts, wide(|state| state.sum), wide(|state| state.squares)])
     }
 
-    fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.add(values[0].as_primitive::<Decimal128Type>(), -1)
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let short = |sum: i256, scale: usize| sum.to_i128().map(|unscaled| Short { unscaled, scale });
+        let long = |sum: i256, scale: usize| Exact::new(IBig::from_le_bytes(&sum.to_le_bytes()), scale);
+        let (mut column, scale) = (Column::with_capacity(states.len()), self.scale.max(0) as usize);
+        for &Moments { count, sum, squares } in states {
+            let shorts = short(sum, scale).zip(short(squares, 2 * scale));
+            self.measure.push(&mut column, count, shorts, &|| (long(sum, scale), long(squares, 2 * scale)))?;
+        }
+        Ok(column.finish())
     }
 
-    fn supports_retract_batch(&self) -> bool {
+    fn can_retract(&self) -> bool {
         true
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        self.result()
-    }
-
-    fn size(&self) -> usize {
-        size_of_val(self)
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok(vec![
-            ScalarValue::Int64(Some(self.count)),
-            ScalarValue::Decimal256(Some(self.sum), SUM_DIGITS, 0),
-            ScalarValue::Decimal256(Some(self.squares), SUM_DIGITS, 0),
-        ])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let (counts, sums) = (states[0].as_primitive::<Int64Type>(), states[1].as_primitive::<Decimal256Type>());
-        let squares = states[2].as_primitive::<Decimal256Type>();
-        for row in (0..counts.len()).filter(|row| counts.is_valid(*row)) {
-            self.count += counts.value(row);
-            let added = self.sum.checked_add(sums.value(row)).zip(self.squares.checked_add(squares.value(row)));
-            (self.sum, self.squares) = added.ok_or_else(overflow)?;
-        }
-        Ok(())
+    fn retract(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let unscaled = values[0].as_primitive::<Decimal128Type>().values();
+        rows.each(values[0].nulls(), |state, row| state.add(-1, -i256::from_i128(unscaled[row]), -square(unscaled[row])))
     }
 }
 
-/// Likewise, of numerics with any number of digits.
+/// Numerics of any length.
 #[derive(Debug)]
-struct Long {
-    root: bool,
-    sample: bool,
-    count: i64,
-    sum: Number,
-    squares: Number,
-}
+struct OfNumerics(Measure);
 
-impl Accumulator for Long {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for value in values[0].as_binary::<i64>().iter().flatten().map(Number::read) {
-            self.count += 1;
-            self.sum = self.sum.add(&value);
-            self.squares = self.squares.add(&value.multiply(&value));
+impl Fold for OfNumerics {
+    type State = Moments<Sum>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_binary::<i64>();
+        rows.each(values.nulls(), |state, row| {
+            state.count += 1;
+            state.sum.add(values.value(row));
+            state.squares.add_square(values.value(row));
+            Ok(())
+        })
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let (counts, sums, squares) =
+            (partial[0].as_primitive::<Int64Type>(), partial[1].as_binary::<i64>(), partial[2].as_binary::<i64>());
+        rows.each(counts.nulls(), |state, row| {
+            state.count += counts.value(row);
+            state.sum.add(sums.value(row));
+            state.squares.add(squares.value(row));
+            Ok(())
+        })
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let (mut sums, mut squares) = (Column::with_capacity(states.len()), Column::with_capacity(states.len()));
+        for state in states {
+            sums.push_sum(&state.sum).map_err(sql_error)?;
+            squares.push_sum(&state.squares).map_err(sql_error)?;
         }
-        Ok(())
+        let counts: ArrayRef = Arc::new(Int64Array::from_iter_values(states.iter().map(|state| state.count)));
+        Ok(vec![counts, sums.finish(), squares.finish()])
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        shown(self.count, &self.sum, &self.squares, self.sample, self.root)
-    }
-
-    fn size(&self) -> usize {
-        size_of_val(self) + self.sum.size() + self.squares.size()
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let bytes = |value: &Number| value.bytes().map(Some).map_err(|e| sql_error(SqlError::from(e)));
-        Ok(vec![
-            ScalarValue::Int64(Some(self.count)),
-            ScalarValue::LargeBinary(bytes(&self.sum)?),
-            ScalarValue::LargeBinary(bytes(&self.squares)?),
-        ])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let (sums, squares) = (states[1].as_binary::<i64>(), states[2].as_binary::<i64>());
-        for (row, count) in states[0].as_primitive::<Int64Type>().iter().enumerate() {
-            self.count += count.unwrap_or_default();
-            self.sum = self.sum.add(&Number::read(sums.value(row)));
-            self.squares = self.squares.add(&Number::read(squares.value(row)));
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let mut column = Column::with_capacity(states.len());
+        for Moments { count, sum, squares } in states {
+            self.0.push(&mut column, *count, sum.short().zip(squares.short()), &|| (sum.exact(), squares.exact()))?;
         }
-        Ok(())
+        Ok(column.finish())
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.sum.heap_bytes() + state.squares.heap_bytes()
     }
 }
 
 /// The algorithm of Youngs and Cramer, which PostgreSQL has too: count, sum, and sum of squared deviations.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Floating {
-    root: bool,
-    sample: bool,
     count: f64,
     sum: f64,
     deviations: f64,
 }
 
 impl Floating {
+    #[inline]
+    fn add(&mut self, value: f64) {
+        self.count += 1.0;
+        self.sum += value;
+        if self.count > 1.0 {
+            let apart = value * self.count - self.sum;
+            self.deviations += apart * apart / (self.count * (self.count - 1.0));
+        } else if !value.is_finite() {
+            self.deviations = f64::NAN;
+        }
+    }
+
+    fn result(&self, measure: Measure) -> Option<f64> {
+        let divisor = if measure.sample { self.count - 1.0 } else { self.count };
+        let variance = if self.deviations.is_nan() { f64::NAN } else { self.deviations.max(0.0) / divisor };
+        (divisor > 0.0).then(|| if measure.root { variance.sqrt() } else { variance })
+    }
+
     fn merge(&mut self, count: f64, sum: f64, deviations: f64) {
         if count == 0.0 {
             return;
@@ -257,59 +302,39 @@ impl Floating {
     }
 }
 
-impl Accumulator for Floating {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for value in values[0].as_primitive::<Float64Type>().iter().flatten() {
-            self.count += 1.0;
-            self.sum += value;
-            if self.count > 1.0 {
-                let apart = value * self.count - self.sum;
-                self.deviations += apart * apart / (self.count * (self.count - 1.0));
-            } else if !value.is_finite() {
-                self.deviations = f64::NAN;
-            }
-        }
-        Ok(())
+/// Floats cannot be retracted without loss: see [`moving_frames`](super::moving_frames).
+#[derive(Debug)]
+struct OfFloats(Measure);
+
+impl Fold for OfFloats {
+    type State = Floating;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let floats = values[0].as_primitive::<Float64Type>().values();
+        rows.each(values[0].nulls(), |state, row| {
+            state.add(floats[row]);
+            Ok(())
+        })
     }
 
-    fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for value in values[0].as_primitive::<Float64Type>().iter().flatten() {
-            if self.count <= 1.0 {
-                (self.count, self.sum, self.deviations) = (0.0, 0.0, 0.0);
-                continue;
-            }
-            let apart = value * self.count - self.sum;
-            self.deviations -= apart * apart / (self.count * (self.count - 1.0));
-            self.count -= 1.0;
-            self.sum -= value;
-        }
-        Ok(())
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let [counts, sums, deviations] = std::array::from_fn(|at| partial[at].as_primitive::<Float64Type>().values());
+        rows.each(partial[0].nulls(), |state, row| {
+            state.merge(counts[row], sums[row], deviations[row]);
+            Ok(())
+        })
     }
 
-    fn supports_retract_batch(&self) -> bool {
-        true
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let column = |part: fn(&Floating) -> f64| -> ArrayRef { Arc::new(Float64Array::from_iter_values(states.iter().map(part))) };
+        Ok(vec![column(|state| state.count), column(|state| state.sum), column(|state| state.deviations)])
     }
 
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        let divisor = if self.sample { self.count - 1.0 } else { self.count };
-        let variance = (divisor > 0.0).then(|| self.deviations.max(0.0) / divisor);
-        let variance = if self.deviations.is_nan() && divisor > 0.0 { Some(f64::NAN) } else { variance };
-        Ok(ScalarValue::Float64(if self.root { variance.map(f64::sqrt) } else { variance }))
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(Arc::new(states.iter().map(|state| state.result(self.0)).collect::<Float64Array>()))
     }
 
-    fn size(&self) -> usize {
-        size_of_val(self)
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        Ok([self.count, self.sum, self.deviations].map(|v| ScalarValue::Float64(Some(v))).to_vec())
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        let columns: Vec<_> = states.iter().map(|s| s.as_primitive::<Float64Type>()).collect();
-        for row in 0..columns[0].len() {
-            self.merge(columns[0].value(row), columns[1].value(row), columns[2].value(row));
-        }
-        Ok(())
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        Ok(ScalarValue::Float64(state.result(self.0)))
     }
 }

@@ -16,7 +16,7 @@ use crate::values::timetz::{ZonedTime, zoned_times};
 use Kind::{Date, Int4, Interval, Text, Timestamptz, Timetz};
 
 /// Those of an argument, which has the form's type.
-pub(super) fn zoned<'a>(call: &'a Call, argument: usize) -> impl Iterator<Item = Option<ZonedTime>> + 'a {
+fn zoned<'a>(call: &'a Call, argument: usize) -> impl Iterator<Item = Option<ZonedTime>> + 'a {
     call.arrays[argument].as_fixed_size_binary().iter().map(|bytes| bytes.map(ZonedTime::of_bytes))
 }
 

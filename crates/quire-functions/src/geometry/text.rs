@@ -125,7 +125,7 @@ fn float_length(text: &str) -> usize {
 }
 
 fn write_number(value: f64, out: &mut Vec<u8>) {
-    write_float(value, format!("{value:e}"), 15, out);
+    write_float(value, format_args!("{value:e}"), 15, out);
 }
 
 fn write_point(point: &Point, out: &mut Vec<u8>) {

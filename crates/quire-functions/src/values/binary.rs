@@ -50,9 +50,11 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
         SqlType::Tsvector | SqlType::Tsquery => text_search::write_binary(array.as_string_view().value(row), ty, out),
         SqlType::Bit(_) | SqlType::Varbit(_) => bits::write_binary(array.as_string_view().value(row), out),
         SqlType::Bytea => out.extend_from_slice(array.as_binary_view().value(row)),
-        SqlType::Date => write_days(array.as_primitive::<Date32Type>().value(row), out),
+        SqlType::Date => out.extend_from_slice(&days_bytes(array.as_primitive::<Date32Type>().value(row))),
         SqlType::Time => out.extend_from_slice(&array.as_primitive::<Time64MicrosecondType>().value(row).to_be_bytes()),
-        SqlType::Timestamp | SqlType::Timestamptz => write_micros(array.as_primitive::<TimestampMicrosecondType>().value(row), out),
+        SqlType::Timestamp | SqlType::Timestamptz => {
+            out.extend_from_slice(&micros_bytes(array.as_primitive::<TimestampMicrosecondType>().value(row)))
+        }
         SqlType::Interval => {
             let value = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
             out.extend_from_slice(&(value.nanoseconds / 1000).to_be_bytes());
@@ -75,49 +77,39 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
 }
 
 /// Days since 1970. The first and the last number are the infinities, here as there.
-pub(super) fn write_days(days: i32, out: &mut Vec<u8>) {
+#[inline]
+pub(super) fn days_bytes(days: i32) -> [u8; 4] {
     let days = if matches!(days, i32::MIN | i32::MAX) { days } else { days.saturating_sub(EPOCH_DAYS) };
-    out.extend_from_slice(&days.to_be_bytes());
+    days.to_be_bytes()
 }
 
 /// Microseconds since 1970, likewise.
-pub(super) fn write_micros(micros: i64, out: &mut Vec<u8>) {
+#[inline]
+pub(super) fn micros_bytes(micros: i64) -> [u8; 8] {
     let micros = if matches!(micros, i64::MIN | i64::MAX) { micros } else { micros.saturating_sub(EPOCH_MICROS) };
-    out.extend_from_slice(&micros.to_be_bytes());
+    micros.to_be_bytes()
 }
 
 /// Digit groups of 10000: count, weight of the first, sign, digits after the point, groups.
 fn write_numeric(value: i128, scale: i8, out: &mut Vec<u8>) {
-    let scale = scale.max(0) as u32;
-    // Align the point with a group boundary.
-    let padding = (4 - scale % 4) % 4;
-    let mut groups: Vec<u16> = vec![];
-    let mut rest = value.unsigned_abs();
-    // The lowest group takes the padding, so that nothing overflows.
-    let first = 10u128.pow(4 - padding);
-    groups.push(((rest % first) * 10u128.pow(padding)) as u16);
-    rest /= first;
-    while rest > 0 {
-        groups.push((rest % 10_000) as u16);
-        rest /= 10_000;
+    let (mut buffer, scale) = (itoa::Buffer::new(), scale.max(0) as usize);
+    let digits = buffer.format(value.unsigned_abs()).as_bytes();
+    // Zeros on both sides align the point with a group boundary.
+    let padded = digits.len() + scale.next_multiple_of(4) - scale;
+    let leading = padded.next_multiple_of(4) - padded;
+    // The 39 digits of 128 bits touch at most eleven groups.
+    let (mut groups, mut count) = ([0u16; 11], 0);
+    for (i, digit) in digits.iter().enumerate() {
+        let place = leading + i;
+        groups[place / 4] += u16::from(digit - b'0') * [1000, 100, 10, 1][place % 4];
+        if *digit != b'0' {
+            count = place / 4 + 1;
+        }
     }
-    let fraction_groups = scale.div_ceil(4) as i16;
-    let mut weight = groups.len() as i16 - fraction_groups - 1;
-    groups.reverse();
-    let leading = groups.iter().take_while(|g| **g == 0).count();
-    groups.drain(..leading);
-    weight -= leading as i16;
-    while groups.last() == Some(&0) {
-        groups.pop();
-    }
-    if groups.is_empty() {
-        weight = 0;
-    }
-    out.extend_from_slice(&(groups.len() as i16).to_be_bytes());
-    out.extend_from_slice(&weight.to_be_bytes());
-    out.extend_from_slice(&(if value < 0 { 0x4000u16 } else { 0 }).to_be_bytes());
-    out.extend_from_slice(&(scale as i16).to_be_bytes());
-    for group in groups {
+    let weight = if value == 0 { 0 } else { padded.div_ceil(4) as i16 - scale.div_ceil(4) as i16 - 1 };
+    let [high, low] = weight.to_be_bytes();
+    out.extend_from_slice(&[0, count as u8, high, low, if value < 0 { 0x40 } else { 0 }, 0, 0, scale as u8]);
+    for group in &groups[..count] {
         out.extend_from_slice(&group.to_be_bytes());
     }
 }

@@ -21,6 +21,9 @@ use super::ranges::{self, Span};
 use super::{ValueError, bits, exact, hstore, money, network, records, tid, timetz, trimmed};
 use crate::{geometry, json, text_search};
 
+mod fields;
+pub use fields::FieldRange;
+
 /// Rows that there is room for at the start when it is not known how many will come.
 const ROWS: usize = 1024;
 /// Blocks that long text is kept in, of many rows and of fewer.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int32Array, ListArray, StringViewArray, StringViewBuilder, new_null_array,
+    Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int32Array, ListArray, StringViewArray, StringViewBuilder,
+    TimestampMicrosecondArray, new_null_array,
 };
 use arrow::compute::cast;
 use arrow::datatypes::{
@@ -14,7 +15,7 @@ use quire_types::{Figure, RangeOver, SqlType, TypeId, range_bytes, range_column}
 
 use super::arrays::with_items;
 use super::coerce::{strict, to_int};
-use super::datetime::{DAY_MICROS, Home, local_to_utc, utc_to_local, write_timestamp};
+use super::datetime::{DAY_MICROS, Home, Offsets, write_timestamp};
 use super::numeric::parse_decimal;
 use super::ranges::in_zone;
 use super::{
@@ -176,14 +177,14 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> 
         (Family::Number, Family::Number) => number(array, to, &mismatch),
         (Family::Date, Family::Timestamp) => {
             let local = midnights(array).ok_or_else(|| ValueError::new("22008", "date out of range for timestamp"))?;
-            if to == SqlType::Timestamp { Ok(local) } else { shift(&local, to, |v| local_to_utc(v, zone)).ok_or_else(unknown_zone) }
+            if to == SqlType::Timestamp { Ok(local) } else { shift(&local, to, zone, Offsets::checked_utc).ok_or_else(unknown_zone) }
         }
         (Family::Timestamp, Family::Timestamp) if to == SqlType::Timestamptz => {
-            shift(array, to, |v| local_to_utc(v, zone)).ok_or_else(unknown_zone)
+            shift(array, to, zone, Offsets::checked_utc).ok_or_else(unknown_zone)
         }
         (Family::Timestamp, _) => {
             let local = match ty {
-                SqlType::Timestamptz => shift(array, SqlType::Timestamp, |v| utc_to_local(v, zone)).ok_or_else(unknown_zone)?,
+                SqlType::Timestamptz => shift(array, SqlType::Timestamp, zone, Offsets::checked_local).ok_or_else(unknown_zone)?,
                 _ => array.clone(),
             };
             if to == SqlType::Date { Ok(days(&local)) } else { strict(&local, &wanted).map_err(|_| range()) }
@@ -282,10 +283,16 @@ fn days(moments: &ArrayRef) -> ArrayRef {
     Arc::new(moments.as_primitive::<TimestampMicrosecondType>().unary::<_, Date32Type>(day))
 }
 
-/// Every value moved by a function of it. `None` when the function fails.
-fn shift(array: &ArrayRef, to: SqlType, by: impl Fn(i64) -> Option<i64>) -> Option<ArrayRef> {
-    let moved = array.as_primitive::<TimestampMicrosecondType>().try_unary::<_, TimestampMicrosecondType, ()>(|v| by(v).ok_or(())).ok()?;
-    Some(Arc::new(moved.with_data_type(to.arrow())))
+/// Converts every value to or from the local time of a zone. `None` when a conversion fails.
+fn shift<'z>(array: &ArrayRef, to: SqlType, zone: &'z str, by: fn(&mut Offsets<'z>, i64) -> Option<i64>) -> Option<ArrayRef> {
+    let (mut offsets, nulls) = (Offsets::of(zone), array.nulls());
+    let mut values = array.as_primitive::<TimestampMicrosecondType>().values().to_vec();
+    for (row, value) in values.iter_mut().enumerate() {
+        if nulls.is_none_or(|nulls| nulls.is_valid(row)) {
+            *value = by(&mut offsets, *value)?;
+        }
+    }
+    Some(Arc::new(TimestampMicrosecondArray::new(values.into(), nulls.cloned()).with_data_type(to.arrow())))
 }
 
 /// Arrays, each item by the cast of its own type.

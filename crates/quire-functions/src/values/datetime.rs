@@ -10,6 +10,7 @@ use super::style::{DateOrder, Style};
 use super::{ObjectNames, ValueError};
 
 mod fields;
+mod offsets;
 mod parts;
 mod posix_zones;
 mod read;
@@ -17,6 +18,7 @@ mod words;
 mod write;
 mod zones;
 
+pub(crate) use offsets::Offsets;
 use read::{Moment, Said};
 pub(super) use write::write_fraction;
 pub use write::write_timestamp_in;
@@ -153,6 +155,7 @@ pub fn is_relative(text: &str) -> bool {
 }
 
 /// Days since 1970-01-01 of a civil date (Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+#[inline]
 pub(crate) fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
@@ -164,19 +167,21 @@ pub(crate) fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
 }
 
 /// The inverse of [`days_from_civil`].
+#[inline]
 pub(crate) fn civil_from_days(days: i64) -> (i64, u32, u32) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    // Counted in quarters of a day, all centuries of an era are equally long, and so are all years of a century.
+    let in_era = 4 * (days - era * 146_097) as u32 + 3;
+    let in_century = (in_era % 146_097) | 3;
+    let (year_of_era, day_of_year) = (in_era / 146_097 * 100 + in_century / 1461, in_century % 1461 / 4);
     let shifted = (5 * day_of_year + 2) / 153;
-    let day = (day_of_year - (153 * shifted + 2) / 5 + 1) as u32;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 } as u32;
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
+    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
+    (i64::from(year_of_era) + era * 400 + i64::from(month <= 2), month, day)
 }
 
-fn days_in_month(year: i64, month: u32) -> u32 {
+pub(super) fn days_in_month(year: i64, month: u32) -> u32 {
     match month {
         2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
         2 => 28,
@@ -326,6 +331,7 @@ pub(super) fn parse_zoned_time(text: &str, home: &Home<'_>) -> Result<(i64, i64)
     Ok((time, Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)))
 }
 
+#[inline]
 fn is_infinite(micros: i64) -> bool {
     micros == i64::MAX || micros == i64::MIN
 }

@@ -16,7 +16,9 @@ pub use style::{BytesForm, DateForm, DateOrder, IntervalForm, Style};
 
 mod builder;
 pub(crate) use builder::invalid_utf8;
-pub use builder::{ColumnBuilder, cut_name, normalize_text, parse_binary, parse_text};
+pub use builder::{ColumnBuilder, FieldRange, cut_name, normalize_text, parse_binary, parse_text};
+
+mod plain_forms;
 
 pub(crate) mod datetime;
 pub use datetime::{DAY_MICROS, Home, is_posix_zone, is_relative, write_timestamp_in};
@@ -83,6 +85,9 @@ pub use arrays::{binary_items, write_binary_items};
 
 mod binary;
 pub use binary::write_binary;
+
+mod printer;
+pub use printer::{Output, Printer};
 
 mod coerce;
 pub use coerce::coerce;

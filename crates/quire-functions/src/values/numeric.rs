@@ -160,62 +160,54 @@ pub(crate) fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i12
 
 /// An unscaled value with its point put in.
 pub(crate) fn write_decimal(value: i128, scale: i8, out: &mut Vec<u8>) {
-    let mut digits = [b'0'; 48];
-    let mut at = digits.len();
-    let mut rest = value.unsigned_abs();
-    let scale = scale.max(0) as usize;
-    let mut written = 0;
-    while rest > 0 || written <= scale {
-        if written == scale && scale > 0 {
-            at -= 1;
-            digits[at] = b'.';
-        }
-        at -= 1;
-        digits[at] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-        written += 1;
-    }
+    let (mut buffer, scale) = (itoa::Buffer::new(), scale.max(0) as usize);
+    let digits = buffer.format(value.unsigned_abs()).as_bytes();
+    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
     if value < 0 {
-        at -= 1;
-        digits[at] = b'-';
+        out.push(b'-');
     }
-    out.extend_from_slice(&digits[at..]);
+    out.extend_from_slice(if whole.is_empty() { b"0" } else { whole });
+    if scale > 0 {
+        out.push(b'.');
+        out.resize(out.len() + scale - fraction.len(), b'0');
+        out.extend_from_slice(fraction);
+    }
 }
 
-/// Postgres' float output: the shortest digits that read back the same, with an exponent outside `1e-4 .. 10^digits`.
-pub(crate) fn write_float(value: f64, shortest: String, digits: i32, out: &mut Vec<u8>) {
+/// Postgres' float output, with an exponent outside `1e-4 .. 10^digits`. `scientific` has the digits to show, as in `-1.25e-5`.
+pub(crate) fn write_float(value: f64, scientific: std::fmt::Arguments<'_>, digits: i32, out: &mut Vec<u8>) {
     if value.is_nan() {
-        out.extend_from_slice(b"NaN");
-        return;
+        return out.extend_from_slice(b"NaN");
     }
     if value.is_infinite() {
-        out.extend_from_slice(if value > 0.0 { b"Infinity" } else { b"-Infinity" });
-        return;
+        return out.extend_from_slice(if value > 0.0 { b"Infinity" } else { b"-Infinity" });
     }
-    // `shortest` is in scientific form: d.ddde-5
-    let (mantissa, exponent) = shortest.split_once('e').unwrap_or((&shortest, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    if value == 0.0 || (-4..digits).contains(&exponent) {
-        let (sign, mantissa) = mantissa.strip_prefix('-').map_or(("", mantissa), |m| ("-", m));
-        let plain: String = mantissa.chars().filter(|c| *c != '.').collect();
-        out.extend_from_slice(sign.as_bytes());
-        if exponent < 0 {
-            out.extend_from_slice(b"0.");
-            out.extend(std::iter::repeat_n(b'0', (-exponent - 1) as usize));
-            out.extend_from_slice(plain.as_bytes());
-        } else {
-            let whole = exponent as usize + 1;
-            if plain.len() <= whole {
-                out.extend_from_slice(plain.as_bytes());
-                out.extend(std::iter::repeat_n(b'0', whole - plain.len()));
-            } else {
-                out.extend_from_slice(&plain.as_bytes()[..whole]);
-                out.push(b'.');
-                out.extend_from_slice(&plain.as_bytes()[whole..]);
-            }
+    // The text is rearranged in place.
+    let first = out.len() + usize::from(value.is_sign_negative());
+    std::io::Write::write_fmt(out, scientific).expect("writing to a vector does not fail");
+    let mut end = out.iter().rposition(|byte| *byte == b'e').expect("the scientific form has an exponent");
+    let exponent = parse_int(&out[end + 1..]).ok().flatten().expect("the exponent is an integer");
+    while end > first + 1 && matches!(out[end - 1], b'0' | b'.') {
+        end -= 1;
+    }
+    out.truncate(end);
+    let places = exponent.unsigned_abs() as usize;
+    if !(-4..i64::from(digits)).contains(&exponent) {
+        out.extend_from_slice(if exponent < 0 { b"e-" } else { b"e+" });
+        if places < 10 {
+            out.push(b'0');
         }
-        return;
+        return out.extend_from_slice(itoa::Buffer::new().format(places).as_bytes());
     }
-    let sign = if exponent < 0 { '-' } else { '+' };
-    out.extend_from_slice(format!("{mantissa}e{sign}{:02}", exponent.abs()).as_bytes());
+    if end > first + 1 {
+        out.remove(first + 1);
+    }
+    if exponent < 0 {
+        out.extend_from_slice(&b"0.000"[..=places]);
+        out[first..].rotate_right(places + 1);
+    } else if out.len() > first + places + 1 {
+        out.insert(first + places + 1, b'.');
+    } else {
+        out.resize(first + places + 1, b'0');
+    }
 }

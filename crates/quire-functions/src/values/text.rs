@@ -1,6 +1,6 @@
 //! Output functions.
 
-use std::io::Write;
+use std::fmt::Arguments;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -48,11 +48,11 @@ impl Style {
             SqlType::Int8 | SqlType::Oid | SqlType::Reg(_) => write_int(array.as_primitive::<Int64Type>().value(row), out),
             SqlType::Float4 => {
                 let value = array.as_primitive::<Float32Type>().value(row);
-                self.write_float(value.into(), || format!("{value:e}"), 6, out);
+                self.write_float(value.into(), format_args!("{value:e}"), 6, out);
             }
             SqlType::Float8 => {
                 let value = array.as_primitive::<Float64Type>().value(row);
-                self.write_float(value, || format!("{value:e}"), 15, out);
+                self.write_float(value, format_args!("{value:e}"), 15, out);
             }
             SqlType::Numeric { scale, .. } => write_decimal(array.as_primitive::<Decimal128Type>().value(row), scale, out),
             SqlType::Text
@@ -104,15 +104,12 @@ impl Style {
     }
 
     /// A float of so many sure digits; `shortest` are those that tell it apart, in scientific form.
-    fn write_float(self, value: f64, shortest: impl FnOnce() -> String, sure: i32, out: &mut Vec<u8>) {
-        if self.extra_float_digits > 0 || !value.is_finite() {
-            return write_float(value, shortest(), sure, out);
+    fn write_float(self, value: f64, shortest: Arguments<'_>, sure: i32, out: &mut Vec<u8>) {
+        if self.extra_float_digits > 0 {
+            return write_float(value, shortest, sure, out);
         }
         let digits = (sure + self.extra_float_digits).max(1);
-        let rounded = format!("{value:.*e}", digits as usize - 1);
-        let (mantissa, exponent) = rounded.split_once('e').unwrap_or((&rounded, "0"));
-        let mantissa = if mantissa.contains('.') { mantissa.trim_end_matches('0').trim_end_matches('.') } else { mantissa };
-        write_float(value, format!("{mantissa}e{exponent}"), digits, out);
+        write_float(value, format_args!("{value:.*e}", digits as usize - 1), digits, out);
     }
 
     fn write_bytes(self, bytes: &[u8], out: &mut Vec<u8>) {
@@ -136,5 +133,5 @@ impl Style {
 }
 
 fn write_int(value: i64, out: &mut Vec<u8>) {
-    write!(out, "{value}").expect("writing to a vector does not fail");
+    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }

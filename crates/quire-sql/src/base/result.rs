@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicU64;
 
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
-use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt};
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
@@ -184,12 +183,14 @@ pub struct CopyOut {
     pub rows: Arc<AtomicU64>,
 }
 
-/// Some of what COPY TO STDOUT sends: payloads of CopyData messages, a row each, as clients expect them.
+/// Some of what COPY TO STDOUT sends.
 pub struct CopyPart {
-    /// All of them.
-    pub bytes: Bytes,
-    /// Where each ends.
-    pub ends: Vec<usize>,
+    /// Whole CopyData messages, a row each, as clients expect them.
+    pub messages: Vec<u8>,
+    /// The size of their bodies.
+    pub(crate) data_bytes: usize,
+    /// The rows that the encoder has consumed.
+    pub(crate) rows: usize,
 }
 
 /// A parameter's value: an array of one row in the Arrow type that the parameter's [`WireType`] documents.

@@ -119,9 +119,8 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         while !rows.is_empty() {
-            let segment =
-                upload(table.clone(), take_rows(&mut rows, SEGMENT_ROWS, SEGMENT_BYTES_MAX), Arc::default(), &self.engine.client).await?;
-            transaction.write(WHAT, table.id, table.version)?.add_segment(segment.meta);
+            let segment = upload(table.clone(), take_rows(&mut rows, SEGMENT_ROWS, SEGMENT_BYTES_MAX), &self.engine.client).await?;
+            transaction.write(WHAT, table.id, table.version)?.add_segment(segment);
         }
         Ok(())
     }

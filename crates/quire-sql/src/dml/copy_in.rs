@@ -66,7 +66,7 @@ impl CopyIn {
         let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
         self.progress.add(Done { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
         if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
-            let batch = self.decoder.take();
+            let batch = self.decoder.take_and_reserve();
             self.write(session, batch).await?;
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arrow::datatypes::{DataType, Field, Schema};
+use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Statement};
@@ -145,40 +146,42 @@ pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progres
     let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style, home)?;
     let count = Arc::new(AtomicU64::new(0));
     let counted = count.clone();
-    // Header, then the rows of a batch at once, then the trailer.
+    // Header, then the rows of each batch in parts, then the trailer.
     let stream = stream::unfold((encoder, rows.stream, Stage::Header), move |(mut encoder, mut batches, stage)| {
         let (counted, progress) = (counted.clone(), progress.clone());
         async move {
-            match stage {
-                Stage::Header => {
-                    let header = encoder.header();
-                    Some((header, (encoder, batches, Stage::Rows)))
-                }
+            let batch = match stage {
+                Stage::Header => return Some((encoder.header(), (encoder, batches, Stage::Rows))),
                 Stage::Rows => match batches.next().await {
-                    Some(Ok(batch)) => {
-                        counted.fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
-                        let part = encoder.encode(&batch);
-                        let bytes = part.as_ref().map_or(0, |part| part.bytes.len() as u64);
-                        progress.add(Done { bytes, rows: batch.num_rows() as u64, rows_excluded: 0 });
-                        Some((part, (encoder, batches, Stage::Rows)))
-                    }
-                    Some(Err(error)) => Some((Err(error), (encoder, batches, Stage::Done))),
-                    None => {
-                        let trailer = encoder.finish();
-                        Some((trailer, (encoder, batches, Stage::Done)))
-                    }
+                    Some(Ok(batch)) => batch,
+                    Some(Err(error)) => return Some((Err(error), (encoder, batches, Stage::Done))),
+                    None => return Some((encoder.finish(), (encoder, batches, Stage::Done))),
                 },
-                Stage::Done => None,
-            }
+                Stage::Rest(batch) => batch,
+                Stage::Done => return None,
+            };
+            let part = match encoder.encode(&batch) {
+                Ok(part) => part,
+                Err(error) => return Some((Err(error), (encoder, batches, Stage::Done))),
+            };
+            counted.fetch_add(part.rows as u64, Ordering::Relaxed);
+            progress.add(Done { bytes: part.data_bytes as u64, rows: part.rows as u64, rows_excluded: 0 });
+            let next = match batch.num_rows() - part.rows {
+                0 => Stage::Rows,
+                left => Stage::Rest(batch.slice(part.rows, left)),
+            };
+            Some((Ok(part), (encoder, batches, next)))
         }
     });
-    let stream = stream.filter(|part| std::future::ready(part.as_ref().map_or(true, |part| !part.ends.is_empty()))).boxed();
+    let stream = stream.filter(|part| std::future::ready(part.as_ref().map_or(true, |part| !part.messages.is_empty()))).boxed();
     Ok(CopyOut { binary, columns: rows.columns.len(), stream, rows: count })
 }
 
 enum Stage {
     Header,
     Rows,
+    /// The rows of a batch that did not fit in the last part.
+    Rest(RecordBatch),
     Done,
 }
 

@@ -3,10 +3,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::compute::concat_batches;
-use arrow::record_batch::RecordBatch;
+use arrow::array::{Array, ArrayRef};
+use arrow::compute::concat;
+use arrow::error::ArrowError;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_client::StorageClient;
 use quire_kit::task;
+use quire_segment::{EncodeOptions, EncodedSegment, Encoder, sort_by_clustering};
 use quire_types::{SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef};
 
 use crate::SqlError;
@@ -20,12 +23,8 @@ pub(super) const LOG_ROWS_MAX: usize = 16_384;
 pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
 /// Rows waiting to become a segment may take this much memory, whatever their number.
 pub(crate) const SEGMENT_BYTES_MAX: usize = 256 << 20;
-
-/// A segment in the object store, and its rows' keys in segment order (one batch a constraint).
-pub(crate) struct NewSegment {
-    pub(crate) meta: SegmentMeta,
-    pub(super) keys: Vec<RecordBatch>,
-}
+/// Threads that encode one segment. One thread parses the rows of a load, and cannot keep more of them busy.
+const ENCODING_THREADS_MAX: usize = 4;
 
 /// What a transaction is about to do when its rows are written out.
 #[derive(Clone, Copy)]
@@ -64,7 +63,7 @@ impl Transaction {
             let mut waiting = VecDeque::from(write.take_batches());
             while !waiting.is_empty() {
                 let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
-                write.add_segment(upload(table.clone(), rows, Arc::default(), client).await?.meta);
+                write.add_segment(upload(table.clone(), rows, client).await?);
             }
         }
         Ok(())
@@ -91,24 +90,51 @@ pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, by
 }
 
 /// Sorts and encodes rows as one segment, and puts it into the object store.
-pub(crate) async fn upload(
+pub(crate) async fn upload(table: Arc<TableDef>, batches: Vec<RecordBatch>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
+    let (segment, _) = encode(table, batches, Arc::default()).await?;
+    put(segment, client).await
+}
+
+/// Sorts and encodes at least one batch as a segment. Also returns the rows' values of each key, in the segment's order.
+pub(super) async fn encode(
     table: Arc<TableDef>,
     batches: Vec<RecordBatch>,
     keys: Arc<Vec<UniqueKey>>,
-    client: &StorageClient,
-) -> Result<NewSegment, SqlError> {
-    let (table_id, id) = (table.id, SegmentId(quire_kit::random::u64()));
-    let (encoded, keys) = task::blocking(move || -> Result<_, SqlError> {
-        let encode_error = |e: &dyn std::fmt::Display| SqlError::internal(format!("cannot encode a segment: {e}"));
-        let rows = concat_batches(&table.arrow_schema(), &batches).map_err(|e| encode_error(&e))?;
-        drop(batches);
-        let (rows, _) = quire_segment::sort_by_clustering(&table, rows).map_err(|e| encode_error(&e))?;
-        let options = quire_segment::EncodeOptions { row_ids: false };
-        let encoded = quire_segment::encode(&table, &rows, id, options).map_err(|e| encode_error(&e))?;
+) -> Result<(EncodedSegment, Vec<RecordBatch>), SqlError> {
+    let id = SegmentId(quire_kit::random::u64());
+    let (table, encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
+        let (rows, _) = sort_by_clustering(&table, concatenated(&table, batches).map_err(encode_error)?).map_err(encode_error)?;
         let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
-        Ok((encoded, keys))
+        let encoder = Encoder::new(&table, rows, EncodeOptions { row_ids: false }).map_err(encode_error)?;
+        Ok((table, Arc::new(encoder), keys))
     })
     .await?;
-    let term = client.upload(table_id, id, encoded.bytes).await.map_err(client_error)?;
-    Ok(NewSegment { meta: SegmentMeta { term, ..encoded.meta }, keys })
+    let mut threads = vec![];
+    for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(ENCODING_THREADS_MAX) {
+        let encoder = encoder.clone();
+        threads.push(task::blocking(move || encoder.encode_columns().map_err(encode_error)));
+    }
+    futures::future::try_join_all(threads).await?;
+    Ok((task::blocking(move || encoder.finish(&table, id).map_err(encode_error)).await?, keys))
+}
+
+/// Puts a segment into the object store.
+pub(super) async fn put(segment: EncodedSegment, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
+    let EncodedSegment { bytes, meta } = segment;
+    let term = client.upload(meta.table, meta.id, bytes).await.map_err(client_error)?;
+    Ok(SegmentMeta { term, ..meta })
+}
+
+/// Frees the parts of each column as soon as they are copied, so that the rows are never in memory twice.
+fn concatenated(table: &TableDef, batches: Vec<RecordBatch>) -> Result<RecordBatch, ArrowError> {
+    let options = RecordBatchOptions::new().with_row_count(Some(batches.iter().map(RecordBatch::num_rows).sum()));
+    let parts: Vec<Vec<ArrayRef>> =
+        (0..table.columns.len()).map(|at| batches.iter().map(|rows| rows.column(at).clone()).collect()).collect();
+    drop(batches);
+    let columns = parts.into_iter().map(|parts| concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>()));
+    RecordBatch::try_new_with_options(table.arrow_schema(), columns.collect::<Result<_, _>>()?, &options)
+}
+
+fn encode_error(error: impl std::fmt::Display) -> SqlError {
+    SqlError::internal(format!("cannot encode a segment: {error}"))
 }

@@ -10,13 +10,14 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::StorageClient;
 use quire_kit::task;
-use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, TableDef, TableView, bytes_of_rows};
+use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
+use tokio::sync::oneshot;
 
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{datafusion_error, outcome_error, scan_error};
 use crate::dml::key_effects::KeyEffects;
-use crate::dml::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, NewSegment, SEGMENT_BYTES_MAX, take_rows, upload};
+use crate::dml::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
 use crate::dml::partition_rows::Place;
 use crate::execution::held_rows::HeldRows;
 use crate::planner::domain_checks::DomainChecks;
@@ -84,7 +85,10 @@ pub(crate) struct TableWriter {
     waiting: VecDeque<RecordBatch>,
     waiting_rows: usize,
     waiting_bytes: usize,
-    in_flight: Option<task::JoinHandle<Result<NewSegment, SqlError>>>,
+    /// At most two segments, the older first: one is uploaded while the next is encoded.
+    in_flight: VecDeque<task::JoinHandle<Result<SegmentMeta, SqlError>>>,
+    /// The newest of them sends its rows' keys here when it is encoded, one batch for each unique key.
+    encoded_keys: Option<oneshot::Receiver<Vec<RecordBatch>>>,
     rows: u64,
     /// Rows that the statement deletes (an UPDATE's old ones).
     gone: RoaringTreemap,
@@ -128,7 +132,8 @@ impl TableWriter {
             waiting: VecDeque::new(),
             waiting_rows: 0,
             waiting_bytes: 0,
-            in_flight: None,
+            in_flight: VecDeque::new(),
+            encoded_keys: None,
             rows: 0,
         }
     }
@@ -252,6 +257,7 @@ impl TableWriter {
             self.write_segment().await?;
         }
         self.settle().await?;
+        self.await_uploads(0).await?;
         self.write.delete(&self.gone, held_rows.as_ref())?;
         for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
             self.check_and_claim(i, &keys, sorted, segments).await?;
@@ -310,25 +316,47 @@ impl TableWriter {
         scope.lock_values(&self.target.table, &wanted, KEY_LOCKS_MAX, &self.target.source).await.map(drop)
     }
 
-    /// Sends the first waiting rows on their way to the object store, after the segment before them has arrived.
+    /// Sends the first waiting rows on their way to the object store, after the segment before them is encoded.
     async fn write_segment(&mut self) -> Result<(), SqlError> {
         self.settle().await?;
         let taken = take_rows(&mut self.waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
         self.waiting_rows -= taken.iter().map(RecordBatch::num_rows).sum::<usize>();
         self.waiting_bytes = self.waiting.iter().map(RecordBatch::get_array_memory_size).sum();
         let (target, keys) = (self.target.clone(), self.keys.clone());
-        self.in_flight = Some(task::spawn("segment write", async move { upload(target.table.clone(), taken, keys, &target.client).await }));
+        let (sender, receiver) = oneshot::channel();
+        self.encoded_keys = Some(receiver);
+        self.in_flight.push_back(task::spawn("segment write", async move {
+            let (segment, keys) = encode(target.table.clone(), taken, keys).await?;
+            sender.send(keys).map_err(|_| SqlError::cancelled())?;
+            put(segment, &target.client).await
+        }));
         // Rows that are there already may be taken for a second without a wait; what was just spawned would begin after that, since no other
         // worker takes what this one spawned last. With the two side by side, loads take three quarters of the time.
         tokio::task::yield_now().await;
         Ok(())
     }
 
-    /// Waits for the segment under way, if any, and checks its keys.
+    /// Gives the transaction the oldest segments as they arrive, until only `left` are under way.
+    async fn await_uploads(&mut self, left: usize) -> Result<(), SqlError> {
+        while self.in_flight.len() > left
+            && let Some(upload) = self.in_flight.pop_front()
+        {
+            let segment = upload.await.map_err(|e| SqlError::internal(format!("writing a segment failed: {e}")))??;
+            self.write.add_segment(segment);
+        }
+        Ok(())
+    }
+
+    /// Waits until the newest segment, if any, is encoded and all earlier ones have arrived, and checks its keys.
     async fn settle(&mut self) -> Result<(), SqlError> {
-        let Some(segment) = self.in_flight.take() else { return Ok(()) };
-        let segment = segment.await.map_err(|e| SqlError::internal(format!("writing a segment failed: {e}")))??;
-        for (i, keys) in segment.keys.iter().enumerate() {
+        let Some(encoded_keys) = self.encoded_keys.take() else { return Ok(()) };
+        let Ok(encoded_keys) = encoded_keys.await else {
+            // The segment's task has the error.
+            self.await_uploads(0).await?;
+            return Err(SqlError::internal("a segment was written without its keys"));
+        };
+        self.await_uploads(1).await?;
+        for (i, keys) in encoded_keys.iter().enumerate() {
             let sorted = self.keys[i].form.is_none()
                 && self
                     .target
@@ -350,7 +378,6 @@ impl TableWriter {
                 None => self.check_and_claim(i, keys, sorted, segments).await?,
             }
         }
-        self.write.add_segment(segment.meta);
         Ok(())
     }
 
@@ -395,8 +422,9 @@ impl TableWriter {
         }
         let mut deleted = committed.deleted.clone();
         deleted.add(&self.write.deleted);
+        let bounds = key.bounds(table, keys);
         for segment in &self.write.segments[..segments] {
-            if let Some(found) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
+            if let Some(found) = key.find_in_segment(table, (keys, &bounds), segment, &deleted, source).await? {
                 return Err(key.violation(table, key.describe(table, &found, 0, home)));
             }
         }
@@ -404,7 +432,7 @@ impl TableWriter {
             return Ok(());
         }
         for segment in committed.segments.iter() {
-            if let Some(found) = key.find_in_segment(table, keys, segment, &deleted, source).await? {
+            if let Some(found) = key.find_in_segment(table, (keys, &bounds), segment, &deleted, source).await? {
                 return Err(key.violation(table, key.describe(table, &found, 0, home)));
             }
         }
@@ -436,7 +464,7 @@ pub(super) fn same(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef)
 
 impl Drop for TableWriter {
     fn drop(&mut self) {
-        if let Some(segment) = self.in_flight.take() {
+        for segment in &self.in_flight {
             segment.abort();
         }
     }

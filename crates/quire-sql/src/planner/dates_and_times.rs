@@ -20,7 +20,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility, binary_expr, lit,
 };
-use quire_functions::functions::sql_error;
+use quire_functions::functions::{moved_timestamps, sql_error};
 use quire_optimizer::contains_expression;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
@@ -105,6 +105,9 @@ impl ScalarUDFImpl for Moved {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        if let Some(moved) = moved_timestamps(&args.args, self.is_back) {
+            return Ok(ColumnarValue::Array(moved));
+        }
         let is_one = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let values = ColumnarValue::values_to_arrays(&args.args)?;
         let (moments, intervals) = (&values[0], &values[1]);

@@ -32,7 +32,7 @@ use crate::planner::{
 };
 use crate::syntax::array_forms::{ARRAY, DISTINCT, NOT_DISTINCT};
 use crate::syntax::type_names::roomy;
-use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, SUMMED, UNNESTED, UNNOTED};
+use crate::syntax::type_operators::{AVERAGED, CHOSEN, INTEGER, ITEMS, RANKED, SUMMED, UNNESTED, UNNOTED};
 use crate::values::{DAY_MICROS, Home, MARKED_MIN};
 
 /// Aggregates whose result depends on the order of rows.
@@ -64,6 +64,9 @@ impl ExprPlanner for PgOperators {
             let is_multirange = |field: FieldRef| matches!(SqlType::of_field(&field), Some(SqlType::Multirange(_)));
             let ranges = operand_field(&left, schema).is_ok_and(is_multirange);
             return Ok(PlannerResult::Planned(if ranges { operator_call(functions::RANGES_OF, vec![left]) } else { left }));
+        }
+        if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == RANKED) {
+            return Ok(PlannerResult::Planned(without_sort(&left, schema).unwrap_or(left)));
         }
         if matches!(&op, BinaryOperator::PGCustomBinaryOperator(name) if *name == ITEMS) {
             return Ok(PlannerResult::Planned(unnested_arrays::typed_call(left, schema)));
@@ -201,6 +204,29 @@ impl ExprPlanner for PgOperators {
             _ => Ok(PlannerResult::Original(raw)),
         }
     }
+}
+
+/// A percentile or mode as `syntax::aggregates` writes it, changed to select among unsorted values. `None` for types that later passes may give
+/// another sort key, as they do for intervals and for whatever is kept as text.
+fn without_sort(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
+    use SqlType::{Bool, Date, Exact, Float4, Float8, Int2, Int4, Int8, Numeric, Time, Timestamp, Timestamptz};
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let ("quire_percentile_cont" | "quire_percentile_disc" | "quire_mode") = call.name() else { return None };
+    let [Expr::AggregateFunction(AggregateFunction { params, .. }), fractions @ ..] = call.args.as_slice() else { return None };
+    let ([value], [key], false) = (params.args.as_slice(), params.order_by.as_slice(), params.distinct) else { return None };
+    let ty = SqlType::of_field(operand_field(value, schema).ok()?.as_ref())?;
+    let is_own_key =
+        matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric { .. } | Exact(_) | Date | Time | Timestamp | Timestamptz);
+    // A call with wrong arguments is refused as it is written.
+    if !is_own_key || params.filter.is_some() || key.expr != *value || operand_field(expr, schema).is_err() {
+        return None;
+    }
+    let mut gathered = AggregateFunction { func: functions::array_agg_unordered(), params: params.clone() };
+    gathered.params.order_by.clear();
+    let mut args = vec![Expr::AggregateFunction(gathered)];
+    args.extend_from_slice(fractions);
+    args.push(lit(!key.asc));
+    Some(operator_call(&format!("{}_unsorted", call.name()), args))
 }
 
 fn is_json_of_keys(raw: &RawAggregateExpr) -> bool {

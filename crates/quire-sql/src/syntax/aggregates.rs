@@ -19,6 +19,7 @@ use crate::syntax::hypothetical::{self, HYPOTHETICAL};
 use crate::syntax::identifiers::fold;
 use crate::syntax::mentioned_columns::names_column;
 use crate::syntax::outer_values::is_aggregate;
+use crate::syntax::type_operators::ranked;
 use crate::syntax::user_calls::may_vary;
 
 /// Functions of windows only.
@@ -120,7 +121,7 @@ pub(crate) fn rewrite(expr: &mut Expr) -> Result<(), SqlError> {
         order_distinct(call);
     }
     if ORDERED.contains(&name.as_str()) && !call.within_group.is_empty() {
-        *expr = ordered(call, &name)?;
+        *expr = ranked(ordered(call, &name)?);
     } else if let Some((_, item, whole)) = OF_JSON.iter().find(|(known, ..)| *known == name) {
         order_by_arguments(call)?;
         let values = match *item {

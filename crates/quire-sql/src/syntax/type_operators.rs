@@ -49,6 +49,15 @@ pub(crate) const SUMMED: [&str; 2] = ["quire", "summed"];
 /// Likewise behind that of `avg`.
 pub(crate) const AVERAGED: [&str; 2] = ["quire", "averaged"];
 
+/// The operator by which `operators` is asked whether an ordered-set aggregate can do without sorting its values.
+pub(crate) const RANKED: [&str; 2] = ["quire", "ranked"];
+
+/// Puts that question around the call that such an aggregate is rewritten as.
+pub(crate) fn ranked(call: Expr) -> Expr {
+    let op = BinaryOperator::PGCustomBinaryOperator(RANKED.map(str::to_string).to_vec());
+    nested(Expr::BinaryOp { left: Box::new(call), op, right: Box::new(null()) })
+}
+
 /// An integer literal among a function's arguments is an integer when it fits.
 pub(crate) fn type_argument(expr: &mut Expr) {
     if integer_literal(expr).is_some() {

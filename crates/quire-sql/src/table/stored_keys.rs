@@ -11,8 +11,8 @@ use arrow::datatypes::{DataType, Float32Type, Float64Type, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use quire_scan::{ColumnSource, OwnRows, datum_scalar, undeleted_rows};
-use quire_segment::unpack;
-use quire_types::{Lsn, RowId, RowSet, SegmentMeta, TableDef, TableView};
+use quire_segment::{Bounds, unpack};
+use quire_types::{Datum, Lsn, RowId, RowSet, SegmentMeta, TableDef, TableView};
 
 use crate::SqlError;
 use crate::base::errors::scan_error;
@@ -39,19 +39,31 @@ impl UniqueKey {
         keys.num_rows() <= SEARCHED_MAX && (self.is_hashed() || !has_zero(keys))
     }
 
-    /// A new key that is in a segment, as a batch of one row; `deleted` rows do not count.
+    /// Bounds of the first column of many keys. They rule out a row group without a look at each key.
+    pub(crate) fn bounds(&self, table: &TableDef, keys: &RecordBatch) -> Bounds {
+        if self.is_hashed() || keys.num_rows() <= SEARCHED_MAX {
+            return (None, None);
+        }
+        quire_segment::bounds(keys.column(0), table.columns[self.positions[0]].ty)
+    }
+
+    /// A new key that is in a segment, as a batch of one row; `deleted` rows do not count. The keys come with their [`UniqueKey::bounds`].
     pub(crate) async fn find_in_segment(
         &self,
         table: &TableDef,
-        keys: &RecordBatch,
+        (keys, (least, greatest)): (&RecordBatch, &Bounds),
         segment: &Arc<SegmentMeta>,
         deleted: &RowSet,
         source: &PageColumns,
     ) -> Result<Option<RecordBatch>, SqlError> {
+        let bounded = least.as_ref().and_then(|_| segment.column_ordinal(table.columns[self.positions[0]].id));
         let mut first_row = 0u64;
         for (row_group, meta) in segment.row_groups.iter().enumerate() {
             let base = first_row;
             first_row += u64::from(meta.rows);
+            if bounded.is_some_and(|at| is_below(&meta.pages[at].max, least) || is_below(greatest, &meta.pages[at].min)) {
+                continue;
+            }
             let Some(candidates) = self.within_bounds(table, keys, segment, row_group)? else { continue };
             if self.searches(&candidates) {
                 for row in 0..candidates.num_rows() {
@@ -322,6 +334,15 @@ impl UniqueKey {
             return Ok(None);
         }
         filter_record_batch(keys, &inside).map(Some).map_err(arrow_error)
+    }
+}
+
+/// Whether an upper bound is known to be less than a lower bound.
+fn is_below(upper: &Option<Datum>, lower: &Option<Datum>) -> bool {
+    match (upper, lower) {
+        (Some(Datum::Int(upper)), Some(Datum::Int(lower))) => upper < lower,
+        (Some(Datum::Text(upper)), Some(Datum::Text(lower))) => upper < lower,
+        _ => false,
     }
 }
 

@@ -13,6 +13,7 @@ use super::{Spans, collected, given, over_of, range};
 use crate::functions::column_builders::bools;
 use crate::functions::native::{Call, no_function_of, sql_error};
 use crate::functions::overloads::{Function, Gives, Kind, each1, form};
+use crate::functions::strings;
 use crate::values::ColumnBuilder;
 use crate::values::ranges::{Point, Span, column_of, common, hull, merged, read};
 
@@ -25,8 +26,8 @@ type Run = fn(&Call) -> Result<ArrayRef>;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        bound("lower", |call| call.texts(each1(call.text(0), |text| Ok(Some(in_lower_case(text))))), |call| points(call, first)),
-        bound("upper", |call| call.texts(each1(call.text(0), |text| Ok(Some(in_upper_case(text))))), |call| points(call, last)),
+        bound("lower", strings::lower, |call| points(call, first)),
+        bound("upper", strings::upper, |call| points(call, last)),
         question("isempty", |call| truths(call, |spans| spans.is_empty())),
         question("lower_inc", |call| truths(call, |spans| spans.first().is_some_and(|span| span.lower.inclusive))),
         question("upper_inc", |call| truths(call, |spans| spans.last().is_some_and(|span| span.upper.inclusive))),
@@ -37,16 +38,6 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         Function::udf("quire_range_agg", vec![form(&[Kind::Array], Gives::By(items_merged), gathered)]),
         Function::udf("quire_range_intersect_agg", vec![form(&[Kind::Array], Gives::By(item), shared)]),
     ]
-}
-
-/// Letter by letter, as PostgreSQL has it: none depends on those around it, or becomes two.
-fn in_lower_case(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().filter_map(|letter| letter.to_lowercase().next()).collect() }
-}
-
-fn in_upper_case(text: &str) -> String {
-    let upper = |letter: char| Some(letter.to_uppercase()).filter(|upper| upper.len() == 1).and_then(|mut upper| upper.next());
-    if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(|letter| upper(letter).unwrap_or(letter)).collect() }
 }
 
 /// What `unnest` is planned with.

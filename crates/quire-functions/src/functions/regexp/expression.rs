@@ -4,13 +4,15 @@
 //! the one that it comes to first, by the order of alternatives and what each quantifier prefers. So where these may differ, the end is looked for
 //! by an automaton that knows no such order, and only if it is another one the groups are found anew.
 //!
+//! A final `.*` or `.*$` matches any rest of a text. It is cut from the pattern, so that no search walks through that rest.
+//!
 //! Patterns with look-around or back references, and those whose automaton would be too large, are for [`super::backtracking`].
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use regex::{Regex, RegexBuilder};
+use regex::{CaptureLocations, Regex, RegexBuilder};
 use regex_automata::hybrid::dfa::{self, DFA};
 use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
 use regex_automata::nfa::thompson::{Compiler, Config};
@@ -19,7 +21,7 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
 
 use super::backtracking::Program;
-use super::syntax::Translated;
+use super::syntax::{ANY, Translated};
 use super::too_complex;
 use crate::SqlError;
 
@@ -27,13 +29,36 @@ use crate::SqlError;
 const COMPILED_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone)]
-pub(super) struct Expression(Engine);
+pub(super) struct Expression {
+    engine: Engine,
+    /// The groups of the last match. Each search uses the allocation again.
+    groups: Vec<Option<Range<usize>>>,
+}
+
+#[derive(Clone)]
+enum Engine {
+    Automaton(Automaton),
+    Backtracking(Arc<Program>),
+}
 
 /// Copies share an automaton: one of its own would find all its states anew.
 #[derive(Clone)]
-enum Engine {
-    Automaton { regex: Arc<Regex>, ends: Option<Arc<Ends>> },
-    Backtracking(Arc<Program>),
+struct Automaton {
+    regex: Arc<Regex>,
+    slots: CaptureLocations,
+    end: End,
+}
+
+/// Where PostgreSQL's match ends.
+#[derive(Clone)]
+enum End {
+    /// It ends where the regex crate's match does.
+    AsFound,
+    /// It ends with the text, because a final `.*` was cut from the pattern. The last group ends there too if it captured that `.*`.
+    OfText {
+        is_captured: bool,
+    },
+    Searched(Arc<Ends>),
 }
 
 /// Finds where matches end.
@@ -45,12 +70,12 @@ struct Ends {
 }
 
 /// A match: where its groups are, the whole of it first.
-pub(super) struct Found<'t> {
+pub(super) struct Found<'e, 't> {
     text: &'t str,
-    groups: Vec<Option<Range<usize>>>,
+    groups: &'e [Option<Range<usize>>],
 }
 
-impl<'t> Found<'t> {
+impl<'t> Found<'_, 't> {
     pub(super) fn whole(&self) -> Range<usize> {
         self.groups[0].clone().expect("a match has a beginning and an end")
     }
@@ -71,74 +96,127 @@ impl<'t> Found<'t> {
 
 impl Expression {
     pub(super) fn new(translated: &Translated) -> Result<Expression, SqlError> {
-        let backtracking = || Ok(Expression(Engine::Backtracking(Arc::new(Program::new(translated)?))));
-        if translated.needs_backtracking {
-            return backtracking();
+        let automaton = if translated.needs_backtracking { None } else { Automaton::new(&translated.pattern)? };
+        let engine = match automaton {
+            Some(automaton) => Engine::Automaton(automaton),
+            None => Engine::Backtracking(Arc::new(Program::new(translated)?)),
+        };
+        Ok(Expression { engine, groups: vec![] })
+    }
+
+    /// An expression that shares the compiled automata with its copies, and none of the caches that a search locks.
+    pub(super) fn with_own_caches(mut self) -> Expression {
+        if let Engine::Automaton(automaton) = &mut self.engine {
+            automaton.regex = Arc::new(Regex::clone(&automaton.regex));
+            if let End::Searched(ends) = &mut automaton.end {
+                *ends = Arc::new(Ends::of(ends.prefers, ends.dfa.as_ref().map(|(dfa, _)| dfa.clone()), ends.groups.0.clone()));
+            }
         }
-        let pattern = translated.pattern.as_str();
-        let regex = match RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build() {
-            Ok(regex) => regex,
-            // Each repetition of a class such as `[[:alpha:]]{1,255}` takes tens of kilobytes.
-            Err(regex::Error::CompiledTooBig(_)) => return backtracking(),
-            // A translation has no error of syntax, but its groups may be nested too deeply.
-            Err(_) => return Err(too_complex()),
-        };
-        let ends = match Parser::new().parse(pattern).ok().filter(|ast| varies(ast) > 1).and_then(|ast| preference(&ast)) {
-            Some(prefers) => Some(Arc::new(Ends::new(pattern, prefers)?)),
-            None => None,
-        };
-        Ok(Expression(Engine::Automaton { regex: Arc::new(regex), ends }))
+        self
     }
 
-    /// A copy that shares the compiled automata, and none of the caches that a search locks.
-    pub(super) fn with_own_caches(&self) -> Expression {
-        let Engine::Automaton { regex, ends } = &self.0 else { return self.clone() };
-        let copy =
-            |ends: &Arc<Ends>| Arc::new(Ends::of(ends.prefers, ends.dfa.as_ref().map(|(dfa, _)| dfa.clone()), ends.groups.0.clone()));
-        Expression(Engine::Automaton { regex: Arc::new(Regex::clone(regex)), ends: ends.as_ref().map(copy) })
-    }
-
-    /// 0A000 for an expression that has no automaton.
+    /// A regex that matches the same texts, though perhaps other parts of them. 0A000 for an expression that has no automaton.
     pub(super) fn into_regex(self) -> Result<Regex, SqlError> {
-        match self.0 {
-            Engine::Automaton { regex, .. } => Ok(Arc::unwrap_or_clone(regex)),
+        match self.engine {
+            Engine::Automaton(automaton) => Ok(Arc::unwrap_or_clone(automaton.regex)),
             Engine::Backtracking(_) => Err(SqlError::unsupported("look-around, a back reference or so large a pattern in like_regex")),
         }
     }
 
+    #[inline]
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
-        match &self.0 {
-            Engine::Automaton { regex, .. } => Ok(regex.is_match(text)),
+        match &self.engine {
+            Engine::Automaton(automaton) => Ok(automaton.regex.is_match(text)),
             Engine::Backtracking(program) => Ok(program.find(text, 0)?.is_some()),
         }
     }
 
     /// The first match from a byte on; what is before it counts as its surroundings.
     pub(super) fn find_at(&self, text: &str, at: usize) -> Result<Option<Range<usize>>, SqlError> {
-        let (regex, ends) = match &self.0 {
-            Engine::Automaton { regex, ends } => (regex, ends),
-            Engine::Backtracking(program) => return Ok(program.find(text, at)?.and_then(|groups| groups.into_iter().next().flatten())),
-        };
-        let Some(first) = regex.find_at(text, at) else { return Ok(None) };
-        let end = ends.as_ref().and_then(|ends| ends.end(text, first.start()));
-        Ok(Some(first.start()..end.unwrap_or(first.end())))
+        match &self.engine {
+            Engine::Automaton(automaton) => Ok(automaton.find_at(text, at)),
+            Engine::Backtracking(program) => Ok(program.find(text, at)?.and_then(|groups| groups.into_iter().next().flatten())),
+        }
     }
 
     /// Likewise, with its groups.
-    pub(super) fn captures_at<'t>(&self, text: &'t str, at: usize) -> Result<Option<Found<'t>>, SqlError> {
-        let (regex, ends) = match &self.0 {
-            Engine::Automaton { regex, ends } => (regex, ends),
-            Engine::Backtracking(program) => return Ok(program.find(text, at)?.map(|groups| Found { text, groups })),
-        };
-        let Some(first) = regex.captures_at(text, at) else { return Ok(None) };
-        let Some(whole) = first.get(0) else { return Ok(None) };
-        if let Some(ends) = ends
-            && ends.end(text, whole.start()).is_none_or(|end| end != whole.end())
-            && let Some(groups) = ends.groups(text, whole.start())
-        {
-            return Ok(Some(Found { text, groups }));
+    pub(super) fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
+        match &mut self.engine {
+            Engine::Automaton(automaton) => automaton.captures_at(text, at, &mut self.groups),
+            Engine::Backtracking(program) => self.groups = program.find(text, at)?.unwrap_or_default(),
         }
-        Ok(Some(Found { text, groups: first.iter().map(|group| group.map(|group| group.range())).collect() }))
+        Ok((!self.groups.is_empty()).then_some(Found { text, groups: &self.groups }))
+    }
+}
+
+impl Automaton {
+    /// `None` if the automaton would be too large.
+    fn new(pattern: &str) -> Result<Option<Automaton>, SqlError> {
+        // A translation has no error of syntax, but its groups may be nested too deeply.
+        let ast = Parser::new().parse(pattern).map_err(|_| too_complex())?;
+        let cut = without_rest(pattern, &ast);
+        let searched = cut.as_ref().map_or(pattern, |(head, _)| head.as_str());
+        let regex = match RegexBuilder::new(searched).size_limit(COMPILED_BYTES_MAX).build() {
+            Ok(regex) => regex,
+            // Each repetition of a class such as `[[:alpha:]]{1,255}` takes tens of kilobytes.
+            Err(regex::Error::CompiledTooBig(_)) => return Ok(None),
+            Err(_) => return Err(too_complex()),
+        };
+        let end = match (cut, preference(&ast)) {
+            (Some((_, end)), _) => end,
+            (None, Some(prefers)) if varies(&ast) > 1 => End::Searched(Arc::new(Ends::new(pattern, prefers)?)),
+            _ => End::AsFound,
+        };
+        Ok(Some(Automaton { slots: regex.capture_locations(), regex: Arc::new(regex), end }))
+    }
+
+    fn find_at(&self, text: &str, at: usize) -> Option<Range<usize>> {
+        let first = self.regex.find_at(text, at)?.range();
+        let end = match &self.end {
+            End::AsFound => first.end,
+            End::OfText { .. } => text.len(),
+            End::Searched(ends) => ends.end(text, &first).unwrap_or(first.end),
+        };
+        Some(first.start..end)
+    }
+
+    /// Replaces `groups` by those of the first match. None are left if nothing matches.
+    fn captures_at(&mut self, text: &str, at: usize, groups: &mut Vec<Option<Range<usize>>>) {
+        groups.clear();
+        let Some(first) = self.regex.captures_read_at(&mut self.slots, text, at) else { return };
+        for group in 0..self.slots.len() {
+            groups.push(self.slots.get(group).map(|(start, end)| start..end));
+        }
+        match &self.end {
+            End::AsFound => {}
+            End::OfText { is_captured } => {
+                groups[0] = Some(first.start()..text.len());
+                if *is_captured && let Some(last) = groups.last_mut() {
+                    *last = Some(first.end()..text.len());
+                }
+            }
+            End::Searched(ends) => {
+                if ends.end(text, &first.range()) != Some(first.end())
+                    && let Some(others) = ends.groups(text, first.start())
+                {
+                    *groups = others;
+                }
+            }
+        }
+    }
+}
+
+/// The pattern without a final `.*` or `(.*)` that always reaches the end of the text. The group stays, empty, and keeps its number.
+///
+/// Such a `.*` matches wherever it starts, so it has no influence on how the parts before it match.
+fn without_rest(pattern: &str, ast: &Ast) -> Option<(String, End)> {
+    if matches!(ast, Ast::Alternation(_)) {
+        return None;
+    }
+    let open = pattern.strip_suffix(r"\z").or((preference(ast) == Some(Prefers::Longest)).then_some(pattern))?;
+    match open.strip_suffix("*)") {
+        Some(open) => Some((format!("{}()", open.strip_suffix(ANY)?.strip_suffix('(')?), End::OfText { is_captured: true })),
+        None => Some((open.strip_suffix('*')?.strip_suffix(ANY)?.to_string(), End::OfText { is_captured: false })),
     }
 }
 
@@ -164,11 +242,14 @@ impl Ends {
         Input::new(text).range(start..).anchored(Anchored::Yes).earliest(self.prefers == Prefers::Shortest)
     }
 
-    /// Where the match that begins there ends; `None` if only its groups can tell.
-    fn end(&self, text: &str, start: usize) -> Option<usize> {
+    /// Where the match ends that begins with the regex crate's; `None` if only its groups can tell.
+    fn end(&self, text: &str, first: &Range<usize>) -> Option<usize> {
+        if self.prefers == Prefers::Longest && first.end == text.len() {
+            return Some(first.end);
+        }
         let (dfa, cache) = self.dfa.as_ref()?;
         // Words of other letters than English ones are more than it knows.
-        dfa.try_search_fwd(&mut cache.lock(), &self.input(text, start)).ok()?.map(|end| end.offset())
+        dfa.try_search_fwd(&mut cache.lock(), &self.input(text, first.start)).ok()?.map(|end| end.offset())
     }
 
     fn groups(&self, text: &str, start: usize) -> Option<Vec<Option<Range<usize>>>> {
@@ -217,13 +298,44 @@ fn varies(ast: &Ast) -> usize {
 #[cfg(test)]
 mod tests {
     use super::super::{Options, compile};
+    use super::{Automaton, End, Engine, Expression};
 
     /// What it finds in a text, group by group.
     fn found(pattern: &str, text: &str) -> String {
-        let expression = compile(pattern, Options::default()).expect("a pattern");
-        let Some(found) = expression.captures_at(text, 0).expect("an answer") else { return "none".into() };
-        assert_eq!(expression.find_at(text, 0), Ok(Some(found.whole())), "{pattern}");
+        found_by(&mut compiled(pattern), text)
+    }
+
+    fn compiled(pattern: &str) -> Expression {
+        compile(pattern, Options::default()).expect("a pattern")
+    }
+
+    fn found_by(expression: &mut Expression, text: &str) -> String {
+        let whole = expression.find_at(text, 0).expect("an answer");
+        let found = expression.captures_at(text, 0).expect("an answer");
+        assert_eq!(whole, found.as_ref().map(|found| found.whole()), "{text}");
+        let Some(found) = found else { return "none".into() };
         (0..found.count()).map(|group| found.get(group).unwrap_or("NULL")).collect::<Vec<_>>().join("|")
+    }
+
+    fn is_cut(expression: &Expression) -> bool {
+        matches!(expression.engine, Engine::Automaton(Automaton { end: End::OfText { .. }, .. }))
+    }
+
+    #[test]
+    fn a_rest_that_is_cut_changes_no_group() {
+        assert!(["a.*", "^(a+)b.*$", "a*?(.*)$", ".*"].iter().all(|pattern| is_cut(&compiled(pattern))));
+        // All texts of up to three characters.
+        let letters = ["", "a", "b", "ä", "\n"];
+        let texts: Vec<String> = (0..125usize).map(|n| [n % 5, n / 5 % 5, n / 25].map(|letter| letters[letter]).concat()).collect();
+        for head in ["", "^(?:a)?([^b]+)b", "(a|ab)(b)?", "(a*?)", "a|b", "(.*)ä", "(a*)*", "(?n)a", "(?w)a+?", "(a){0}b", "a$"] {
+            for rest in [".*", ".*$", "(.*)", "(.*)$", "(b.*)", "(.*)?", ".*?"] {
+                let (mut cut, mut whole) = (compiled(&format!("{head}{rest}")), compiled(&format!("{head}(?:{rest})")));
+                assert!(!is_cut(&whole));
+                for text in &texts {
+                    assert_eq!(found_by(&mut cut, text), found_by(&mut whole, text), "{head}{rest} in {text:?}");
+                }
+            }
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use super::{Options, for_call};
 use crate::functions::call_name::call_name;
 use crate::functions::column_builders::bools;
 use crate::functions::native::{Call, invoke};
+use crate::functions::prepared::Prepared;
 
 /// The function of `text ~ pattern`.
 pub const REGEX_MATCH: &str = "quire_regex_match";
@@ -61,15 +62,8 @@ impl ScalarUDFImpl for Matches {
 impl Matches {
     fn matches(&self, call: &Call) -> Result<ArrayRef> {
         let options = Options { insensitive: self.is_insensitive, ..Options::default() };
-        let mut last: Option<(&str, Expression)> = None;
-        bools(call.text(0).iter().zip(call.text(1)).map(|(text, pattern)| {
-            let Some((text, pattern)) = text.zip(pattern) else { return Ok(None) };
-            let (_, expression) = match &mut last {
-                Some(known) if known.0 == pattern => known,
-                last => last.insert((pattern, for_call(call, pattern, options)?)),
-            };
-            expression.is_match(text).map(Some)
-        }))
+        let (texts, mut patterns) = (call.text(0), Prepared::<Expression>::new(call.text(1)));
+        bools(call.strict(|row| patterns.at(row, |pattern| for_call(call, pattern, options))?.is_match(texts.value(row)).map(Some)))
     }
 }
 

@@ -17,6 +17,9 @@ pub(super) const TRANSLATED_BYTES_MAX: usize = 8 << 20;
 /// The regex crate expands each Unicode property to some kilobytes before it checks any limit.
 const PROPERTIES_MAX: usize = 5_000;
 
+/// The translation of a dot that also matches a line break.
+pub(super) const ANY: &str = r"[\x{0}-\x{10FFFF}]";
+
 /// A pattern in the syntax of the regex crate.
 pub(super) struct Translated {
     pub(super) pattern: String,
@@ -351,7 +354,7 @@ impl Writer {
         let (text, last): (String, Last) = match token {
             Token::Item(item) => (item.translated(insensitive), Last::Atom),
             Token::Set(set) => (set.translated(), Last::Atom),
-            Token::Any => (if dot_stops { r"[^\x{A}]" } else { r"[\x{0}-\x{10FFFF}]" }.into(), Last::Atom),
+            Token::Any => (if dot_stops { r"[^\x{A}]" } else { ANY }.into(), Last::Atom),
             Token::Caret => (if lines { "(?m:^)" } else { r"\A" }.into(), Last::Caret),
             Token::Dollar => (if lines { "(?m:$)" } else { r"\z" }.into(), Last::Other),
             Token::Assertion(text) => (text.into(), Last::Other),

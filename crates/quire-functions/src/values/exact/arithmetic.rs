@@ -40,6 +40,13 @@ pub(super) fn leading(number: &Finite) -> (i64, u32) {
     (weight, first)
 }
 
+/// PostgreSQL's `select_div_scale`, from where the dividend and the divisor [begin](leading) and from the greater of their scales.
+#[inline]
+pub(super) fn quotient_scale((weight, first): (i64, u32), (other_weight, other_first): (i64, u32), scale: usize) -> usize {
+    let weight = weight - other_weight - i64::from(first <= other_first);
+    (SIGNIFICANT - 4 * weight).max(scale as i64).min(SHOWN_MAX) as usize
+}
+
 impl Finite {
     /// With so many digits after the point, which must not be fewer than there are.
     pub(super) fn lengthened(&self, scale: usize) -> IBig {
@@ -64,11 +71,8 @@ impl Finite {
         Finite { unscaled, scale }
     }
 
-    /// PostgreSQL's `select_div_scale`.
     pub(super) fn quotient_scale(&self, divisor: &Finite) -> usize {
-        let ((weight, first), (other_weight, other_first)) = (leading(self), leading(divisor));
-        let weight = weight - other_weight - i64::from(first <= other_first);
-        (SIGNIFICANT - 4 * weight).max(self.scale as i64).max(divisor.scale as i64).clamp(0, SHOWN_MAX) as usize
+        quotient_scale(leading(self), leading(divisor), self.scale.max(divisor.scale))
     }
 
     /// The quotient with so many digits after the point. The divisor is not 0.

@@ -12,7 +12,8 @@
 //! The weight is how many pairs stand before the point; pairs of zeros at either end are left out. So 1.5 and 1.50 have one key and differ in the last
 //! two bytes only.
 
-use super::{SCALE_MAX, ValueError, WHOLE_DIGITS_MAX, overflow};
+use super::words::{DIGITS_MAX, TENS, digit_count, power_of_ten, signed};
+use super::{SCALE_MAX, Short, ValueError, WHOLE_DIGITS_MAX, overflow};
 
 const NEGATIVE_INFINITY: u8 = 0x10;
 const ZERO: u8 = 0x80;
@@ -49,13 +50,6 @@ pub(crate) struct Decimal {
 impl Decimal {
     pub(crate) fn special(sign: Sign) -> Decimal {
         Decimal { sign, digits: vec![], scale: 0 }
-    }
-
-    /// An integer in text as a number with so many digits after the point.
-    pub(crate) fn parse_whole(text: &str, scale: usize) -> Option<Decimal> {
-        let (sign, digits) = text.strip_prefix('-').map_or((Sign::Positive, text), |digits| (Sign::Negative, digits));
-        let digits = digits.trim_start_matches('0').as_bytes().to_vec();
-        digits.iter().all(u8::is_ascii_digit).then_some(Decimal { sign, digits, scale })
     }
 
     /// Digits before the point: none of 0.5, and fewer than none of 0.05.
@@ -125,6 +119,72 @@ impl Decimal {
             }
             _ => Decimal::special(Sign::NaN),
         }
+    }
+}
+
+/// So many pairs are made at a time, in 64 bits.
+const WORD_PAIRS: usize = 8;
+/// The pairs of 128 bits come from three such words.
+const SHORT_PAIRS: usize = 3 * WORD_PAIRS;
+
+impl Short {
+    /// The value of these bytes, if it is finite and fits.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Short> {
+        let [key @ .., high, low] = bytes else { return None };
+        let scale = usize::from(u16::from_be_bytes([*high, *low]));
+        let [a, b, c, pairs @ .., _] = key else { return matches!(key, [ZERO]).then_some(Short { unscaled: 0, scale }) };
+        if pairs.len() > DIGITS_MAX / 2 {
+            return None;
+        }
+        let turn = if *a < ZERO { 0xFF } else { 0 };
+        let weight = i64::from(u32::from_be_bytes([0, a ^ turn, b ^ turn, c ^ turn])) - WEIGHTS;
+        let mut digits = 0u128;
+        for pair in pairs {
+            digits = digits * 100 + u128::from((pair ^ turn).wrapping_sub(1));
+        }
+        let magnitude = match scale as i64 - 2 * (pairs.len() as i64 - weight) {
+            // An odd scale ends within the last pair.
+            -1 => TENS[1].div_rem(digits).0,
+            zeros => digits.checked_mul(power_of_ten(usize::try_from(zeros).ok()?)?)?,
+        };
+        Some(Short { unscaled: signed(magnitude, *a < ZERO)?, scale })
+    }
+
+    /// Appends the value's bytes.
+    pub(crate) fn write(self, out: &mut Vec<u8>) {
+        let [high, low] = (self.scale as u16).to_be_bytes();
+        if self.unscaled == 0 {
+            return out.extend_from_slice(&[ZERO, high, low]);
+        }
+        let (magnitude, turn) = (self.unscaled.unsigned_abs(), if self.unscaled < 0 { 0xFF } else { 0 });
+        // A zero completes the last pair of an odd scale.
+        let padding = self.scale % 2;
+        let pairs = (digit_count(magnitude) + padding).div_ceil(2);
+        let mut bytes = [1 ^ turn; HEAD + SHORT_PAIRS + 1 + TAIL];
+        let (mut rest, mut word) = TENS[2 * WORD_PAIRS - padding].div_rem(magnitude);
+        word *= TENS[padding].value;
+        let mut word_end = HEAD + SHORT_PAIRS;
+        loop {
+            let (mut digits, mut at) = (word as u64, word_end);
+            while digits > 0 {
+                at -= 1;
+                bytes[at] = ((digits % 100) as u8 + 1) ^ turn;
+                digits /= 100;
+            }
+            if rest == 0 {
+                break;
+            }
+            (rest, word) = TENS[2 * WORD_PAIRS].div_rem(rest);
+            word_end -= WORD_PAIRS;
+        }
+        let (start, mut end) = (SHORT_PAIRS - pairs, HEAD + SHORT_PAIRS);
+        while bytes[end - 1] == (1 ^ turn) {
+            end -= 1;
+        }
+        let [_, a, b, c] = ((WEIGHTS + pairs as i64 - self.scale.div_ceil(2) as i64) as u32).to_be_bytes();
+        (bytes[start], bytes[start + 1], bytes[start + 2]) = (a ^ turn, b ^ turn, c ^ turn);
+        (bytes[end], bytes[end + 1], bytes[end + 2]) = (turn, high, low);
+        out.extend_from_slice(&bytes[start..end + 1 + TAIL]);
     }
 }
 

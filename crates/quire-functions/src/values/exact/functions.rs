@@ -187,22 +187,17 @@ impl Exact {
         Ok(Exact::Finite(number.root(scale as usize)))
     }
 
-    /// The variance, or its square root, of so many numbers whose sum and sum of squares are known. `sample`: over one less than their number. `None`
-    /// of too few.
-    pub(crate) fn variance(count: i64, sum: &Exact, squares: &Exact, sample: bool, root: bool) -> Result<Option<Exact>, SqlError> {
-        let divisor = if sample { count - 1 } else { count };
-        if divisor <= 0 {
-            return Ok(None);
-        }
+    /// The variance, or its square root, of so many numbers whose sum and sum of squares are known. The degrees of freedom must be above 0.
+    pub(crate) fn variance(count: i64, degrees: i64, sum: &Exact, squares: &Exact, root: bool) -> Exact {
         let deviations = Exact::whole(count).multiply(squares).subtract(&sum.multiply(sum));
-        let Exact::Finite(deviations) = deviations else { return Ok(Some(Exact::NaN)) };
+        let Exact::Finite(deviations) = deviations else { return Exact::NaN };
         if deviations.signum() <= 0 {
-            return Ok(Some(Exact::ZERO));
+            return Exact::ZERO;
         }
-        let divisor = Finite { unscaled: IBig::from(count) * divisor, scale: 0 };
+        let divisor = Finite { unscaled: IBig::from(count) * degrees, scale: 0 };
         let scale = deviations.quotient_scale(&divisor);
         let variance = deviations.quotient(&divisor, scale);
-        Ok(Some(Exact::Finite(if root { variance.root(scale) } else { variance })))
+        Exact::Finite(if root { variance.root(scale) } else { variance })
     }
 
     pub(crate) fn exponential(&self) -> Result<Exact, SqlError> {

@@ -1,7 +1,7 @@
 //! Numerics with all their digits: those of columns without a precision, and of whatever has no room in 128 bits.
 //!
 //! A value is kept as bytes that sort as the numbers do, with the number of digits that are shown after them ([`bytes`]). Reading and writing text
-//! moves digits only; to calculate, they become an integer and a scale ([`Exact`]).
+//! moves digits only; to calculate, they become an integer and a scale: [`Short`] where the integer fits into 128 bits, and else [`Exact`].
 
 mod bytes;
 pub(crate) use bytes::{Decimal, Sign, canonical, key, split_key};
@@ -14,6 +14,15 @@ pub(crate) use binary::write_binary;
 
 mod number;
 pub(crate) use number::{Exact, Finite};
+
+mod short;
+pub(crate) use short::Short;
+pub(crate) mod words;
+
+mod column;
+pub(crate) use column::Column;
+mod sum;
+pub(crate) use sum::Sum;
 
 mod arithmetic;
 mod functions;

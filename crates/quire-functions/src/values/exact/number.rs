@@ -2,7 +2,8 @@
 
 use dashu_int::{IBig, UBig};
 
-use super::{Decimal, Sign, ValueError};
+use super::words::{DIGITS_MAX, power_of_ten};
+use super::{Decimal, SCALE_MAX, Short, Sign, ValueError};
 
 /// A numeric.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,14 +23,11 @@ pub(crate) struct Finite {
 
 /// 10 to a power.
 pub(super) fn ten(power: usize) -> IBig {
-    match u32::try_from(power).ok().and_then(|power| 10u128.checked_pow(power)) {
+    match power_of_ten(power) {
         Some(small) => IBig::from(small),
         None => IBig::from(10).pow(power),
     }
 }
-
-/// Digits that fit into 128 bits whatever they are.
-const SHORT: usize = 38;
 
 impl Exact {
     pub(crate) const ZERO: Exact = Exact::Finite(Finite { unscaled: IBig::ZERO, scale: 0 });
@@ -44,14 +42,25 @@ impl Exact {
 
     /// From the bytes that are kept.
     pub(crate) fn read(bytes: &[u8]) -> Exact {
-        Exact::from(Decimal::read(bytes))
+        Short::read(bytes).map_or_else(|| Exact::from(Decimal::read(bytes)), Exact::from)
     }
 
     /// Those bytes. 22003 if a numeric has no room for so many digits.
     pub(crate) fn bytes(&self) -> Result<Vec<u8>, ValueError> {
         let mut out = vec![];
-        self.decimal().write(&mut out)?;
+        self.write(&mut out)?;
         Ok(out)
+    }
+
+    /// Appends those bytes.
+    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        if let Exact::Finite(number) = self
+            && let Some(short) = number.short()
+        {
+            short.write(out);
+            return Ok(());
+        }
+        self.decimal().write(out)
     }
 
     pub(crate) fn decimal(&self) -> Decimal {
@@ -86,6 +95,10 @@ impl Exact {
 }
 
 impl Finite {
+    fn short(&self) -> Option<Short> {
+        (self.scale <= SCALE_MAX).then_some(Short { unscaled: i128::try_from(&self.unscaled).ok()?, scale: self.scale })
+    }
+
     pub(crate) fn signum(&self) -> i32 {
         match self.unscaled.cmp(&IBig::ZERO) {
             std::cmp::Ordering::Less => -1,
@@ -107,6 +120,12 @@ pub(super) fn digits(number: &IBig) -> Vec<u8> {
     text.into_bytes()
 }
 
+impl From<Short> for Exact {
+    fn from(short: Short) -> Exact {
+        Exact::new(short.unscaled, short.scale)
+    }
+}
+
 impl From<Decimal> for Exact {
     fn from(decimal: Decimal) -> Exact {
         let is_negative = match decimal.sign {
@@ -116,7 +135,7 @@ impl From<Decimal> for Exact {
             sign => sign == Sign::Negative,
         };
         let number = match decimal.digits.len() {
-            0..=SHORT => IBig::from(decimal.digits.iter().fold(0u128, |number, digit| number * 10 + u128::from(digit - b'0'))),
+            0..=DIGITS_MAX => IBig::from(decimal.digits.iter().fold(0u128, |number, digit| number * 10 + u128::from(digit - b'0'))),
             _ => {
                 let text = String::from_utf8_lossy(&decimal.digits);
                 IBig::from(UBig::from_str_radix(&text, 10).unwrap_or(UBig::ZERO))

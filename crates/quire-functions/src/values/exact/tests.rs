@@ -2,9 +2,11 @@
 
 use std::cmp::Ordering;
 
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use quire_types::Digits;
 
-use super::{Decimal, Exact, canonical, key, parse, write_binary};
+use super::{Cut, Decimal, Exact, Short, Sum, canonical, key, parse, write_binary};
 use crate::values::binary::numeric_text;
 
 fn bytes(text: &str) -> Vec<u8> {
@@ -124,4 +126,50 @@ fn columns_round_and_refuse() {
     ] {
         assert_eq!(within(text, precision, scale), expected, "{text}");
     }
+}
+
+/// Numbers of every length, and numbers beside a power of ten.
+fn shorts() -> impl Strategy<Value = Short> {
+    let of_any_length = (any::<i128>(), 0..128u32).prop_map(|(bits, shift)| bits >> shift);
+    let round = (-9..10i128, 0..38u32, -1..2i128).prop_map(|(first, zeros, off)| first * 10i128.pow(zeros) + off);
+    (prop_oneof![of_any_length, round], 0..24usize).prop_map(|(unscaled, scale)| Short { unscaled, scale })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn short_numbers_have_the_bytes_of_their_digits(value in shorts()) {
+        let mut written = vec![];
+        value.write(&mut written);
+        prop_assert_eq!(&written, &bytes(&format!("{}e-{}", value.unscaled, value.scale)));
+        prop_assert_eq!(Exact::read(&written), Exact::from(value));
+        prop_assert!(Short::read(&written).is_some() || value.unscaled.unsigned_abs() >= 10u128.pow(37));
+    }
+
+    #[test]
+    fn short_numbers_calculate_as_long_ones(a in shorts(), b in shorts(), scale in -2..30i64, count in 2..100i64) {
+        let (x, y) = (Exact::from(a), Exact::from(b));
+        let mut results = vec![(a.add(b), x.add(&y)), (a.subtract(b), x.subtract(&y)), (a.multiply(b), x.multiply(&y))];
+        results.push((a.divide(b), x.divide(&y).unwrap_or(Exact::NaN)));
+        results.extend([Cut::Round, Cut::Truncate, Cut::Floor, Cut::Ceil].map(|cut| (a.cut(scale, cut), x.cut(scale, cut))));
+        for root in [false, true] {
+            results.push((Short::variance(count, count - 1, a, b, root), Exact::variance(count, count - 1, &x, &y, root)));
+        }
+        for (short, long) in results {
+            prop_assert!(short.is_none_or(|short| Exact::from(short) == long), "{:?} {:?}", short, long);
+        }
+        let mut sum = Sum::default();
+        sum.add(&x.bytes().unwrap());
+        sum.add_square(&y.bytes().unwrap());
+        prop_assert_eq!(sum.exact(), x.add(&y.multiply(&y)));
+    }
+}
+
+#[test]
+fn quotients_and_roots_stay_short_when_only_their_operands_outgrow_128_bits() {
+    let third = Short::whole(1).divide(Short::whole(3)).unwrap();
+    assert_eq!(third.divide(third), Some(Short { unscaled: 10i128.pow(20), scale: 20 }));
+    let deviation = Short::variance(2, 1, Short::whole(3), Short::whole(5), true);
+    assert_eq!(deviation, Some(Short { unscaled: 70_710_678_118_654_752_440, scale: 20 }));
 }

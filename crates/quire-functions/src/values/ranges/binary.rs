@@ -3,7 +3,7 @@
 use quire_types::{RangeOver, SqlType};
 
 use super::{Bound, Point, Span, column_of, merged};
-use crate::values::binary::{exactly, numeric_text, read_date, read_timestamp, write_days, write_micros};
+use crate::values::binary::{days_bytes, exactly, micros_bytes, numeric_text, read_date, read_timestamp};
 use crate::values::{Home, ValueError, exact, parse_binary, write_binary};
 
 const EMPTY: u8 = 0x01;
@@ -50,8 +50,8 @@ fn send_span(over: RangeOver, span: &Span, out: &mut Vec<u8>) {
             (Point::Value { form, .. }, _) => out.extend_from_slice(form),
             (Point::Number(number), _) => exact::write_binary(&exact::Decimal::read(number), out),
             (Point::Whole(value), RangeOver::Int4) => out.extend_from_slice(&(*value as i32).to_be_bytes()),
-            (Point::Whole(days), RangeOver::Date) => write_days(*days as i32, out),
-            (Point::Whole(micros), RangeOver::Timestamp | RangeOver::Timestamptz) => write_micros(*micros, out),
+            (Point::Whole(days), RangeOver::Date) => out.extend_from_slice(&days_bytes(*days as i32)),
+            (Point::Whole(micros), RangeOver::Timestamp | RangeOver::Timestamptz) => out.extend_from_slice(&micros_bytes(*micros)),
             (Point::Whole(value), _) => out.extend_from_slice(&value.to_be_bytes()),
         });
     }

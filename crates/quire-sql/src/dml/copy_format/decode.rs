@@ -17,6 +17,8 @@ use crate::values::{ColumnBuilder, Home, ValueError, with_digits};
 
 /// A line or tuple longer than this is taken for a mistake (a quote that is never closed).
 pub(super) const LINE_BYTES_MAX: usize = 256 << 20;
+/// A builder for fewer rows would keep long texts in many small blocks.
+const RESERVED_ROWS_MIN: usize = 1024;
 /// Characters of a bad value in an error's context, as in Postgres.
 const SHOWN_CHARACTERS: usize = 100;
 
@@ -84,6 +86,14 @@ impl CopyDecoder {
             .collect();
         let options = RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows.count)));
         RecordBatch::try_new_with_options(self.rows.schema.clone(), columns, &options).expect("builders make the types of the schema")
+    }
+
+    /// Like [`CopyDecoder::take`], where more data follows. The builders get room for a few more rows than these, so that they need not grow.
+    pub(crate) fn take_and_reserve(&mut self) -> RecordBatch {
+        let taken = self.take();
+        let rows = RESERVED_ROWS_MIN.max(taken.num_rows() + taken.num_rows() / 8);
+        self.rows.builders = self.rows.columns.iter().map(|column| ColumnBuilder::for_rows(column.ty, rows)).collect();
+        taken
     }
 
     /// Takes a piece of the data.

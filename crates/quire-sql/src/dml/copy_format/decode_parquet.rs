@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::Write;
 
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
-use arrow::compute::{take, take_record_batch};
+use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow::compute::take;
 use arrow::error::ArrowError;
-use quire_types::{ColumnDef, compact};
+use quire_types::{ColumnDef, bytes_of, compact};
 
 use crate::SqlError;
 use crate::dml::copy_format::decode::{Decoded, unknown_column};
@@ -81,7 +81,15 @@ impl ParquetDecoder {
 
 /// The child's columns arrive in one buffer. Each would count with all of it, and segments would end after few rows.
 fn with_own_buffers(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-    compact(&take_record_batch(batch, &UInt32Array::from_iter_values(0..batch.num_rows() as u32))?)
+    let all = UInt32Array::from_iter_values(0..batch.num_rows() as u32);
+    let (schema, mut columns, rows) = compact(batch)?.into_parts();
+    for column in &mut columns {
+        // A conversion has given many columns their own buffers. Their NULLs may take a bit for each row.
+        if column.get_buffer_memory_size() > bytes_of(column) + rows / 8 {
+            *column = take(column.as_ref(), &all, None)?;
+        }
+    }
+    RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))
 }
 
 /// The file's one column of this name, or else of this name in another case.

@@ -4,6 +4,7 @@ use bytes::{Buf, BytesMut};
 use quire_types::ColumnDef;
 
 use crate::SqlError;
+use crate::dml::copy_format::block::Block;
 use crate::dml::copy_format::causes::{Clues, TITLE_LINES_MAX, is_utf16, names};
 use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX};
 use crate::dml::copy_format::lines::LineReader;
@@ -20,6 +21,8 @@ pub(super) struct TextDecoder {
 
 struct Lines {
     reader: LineReader,
+    /// `None` where each line has to be read by itself.
+    block: Option<Block>,
     /// The beginning of a line whose end has not come.
     input: BytesMut,
     /// The end was marked in the data; what follows is ignored.
@@ -39,8 +42,10 @@ struct Lines {
 impl TextDecoder {
     pub(super) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<TextDecoder, SqlError> {
         let dialect = Dialect::new(options)?;
+        let has_blocks = !columns.is_empty() && options.force_not_null.is_empty() && options.force_null.is_empty();
         let lines = Lines {
             reader: LineReader::new(&dialect),
+            block: has_blocks.then(|| Block::new(columns.len())),
             input: BytesMut::new(),
             ended: false,
             dialect,
@@ -97,6 +102,10 @@ impl Lines {
     fn decode(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<usize, CopyError> {
         let mut used = 0;
         while used < data.len() {
+            used += self.decode_block(&data[used..], rows);
+            if used == data.len() || self.failure.is_some() {
+                break;
+            }
             let found = self.reader.next(&data[used..], is_complete);
             rows.line = self.reader.number();
             let Some(line) = found.map_err(|error| rows.at_line(error, None))? else { break };
@@ -111,6 +120,36 @@ impl Lines {
             used += line.next;
         }
         Ok(used)
+    }
+
+    /// Decodes a block of lines, and returns their bytes. If a line fails, these are the bytes before it.
+    fn decode_block(&mut self, data: &[u8], rows: &mut Decoded) -> usize {
+        // Each of the first lines may be a header.
+        let line_end = self.reader.line_end().filter(|_| self.reader.number() >= TITLE_LINES_MAX);
+        let (Some(block), Some(line_end)) = (&mut self.block, line_end) else { return 0 };
+        block.split(data, &self.dialect, line_end);
+        let mut good = block.rows();
+        if good == 0 {
+            return 0;
+        }
+        let Ok(text) = simdutf8::basic::from_utf8(&data[..block.start(good)]) else {
+            // One of these lines fails, and says why when it is read by itself.
+            self.block = None;
+            return 0;
+        };
+        rows.line = self.reader.number() + good as u64;
+        for column in 0..rows.columns.len() {
+            // After an error, the later columns look only for an error in an earlier line.
+            let fields = &block.column(column)[..good];
+            if let Err((row, error)) = rows.builders[column].append_fields(text, fields, &rows.home) {
+                good = row;
+                rows.line = self.reader.number() + row as u64 + 1;
+                self.failure = Some(rows.at_column(error, column, fields[row].of(text)));
+            }
+        }
+        self.reader.skip(good);
+        rows.count += good;
+        block.start(good)
     }
 
     /// A line and what follows it.

@@ -1,10 +1,11 @@
-//! Columns to bytes of CopyData.
+//! Columns to CopyData messages.
 
 use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use quire_functions::encodings::Encoding;
 use quire_functions::functions::as_json;
+use quire_kit::cancel;
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
@@ -15,12 +16,18 @@ use crate::dml::copy_format::decode_binary::SIGNATURE;
 use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::UTF8_MARK;
-use crate::values::{Home, Style, write_binary, write_styled};
+use crate::values::{Home, Output, Printer, Style};
+
+/// The type of a CopyData message.
+const COPY_DATA: u8 = b'd';
+/// A reader stops at a line that has only this.
+const END_OF_DATA: &[u8] = b"\\.";
 
 /// Encodes batches of one schema.
 pub(crate) struct CopyEncoder {
     format: CopyFormat,
     dialect: Dialect,
+    numerals_are_plain: bool,
     header: bool,
     names: Vec<String>,
     types: Vec<SqlType>,
@@ -43,11 +50,14 @@ impl CopyEncoder {
         if let Some(at) = (0..names.len()).find(|at| has_names && names[..*at].contains(&names[*at])) {
             return Err(SqlError::new("42701", format!("column \"{}\" specified more than once", names[at])));
         }
+        let parquet = (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?;
+        let dialect = Dialect::new(&options)?;
         Ok(CopyEncoder {
             home,
-            parquet: (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?,
+            parquet,
             format: options.format,
-            dialect: Dialect::new(&options)?,
+            numerals_are_plain: numerals_are_plain(&dialect),
+            dialect,
             header: options.header != Header::Absent,
             force_quote: positions(&options.force_quote, &columns)?,
             names,
@@ -60,56 +70,86 @@ impl CopyEncoder {
 
     /// The line of the columns' names, if it is asked for.
     pub(crate) fn header(&mut self) -> Result<CopyPart, SqlError> {
-        let mut part = Messages::default();
+        let mut out = Output::default();
         if self.header {
+            let body = out.begin_message(COPY_DATA);
             for (i, name) in self.names.iter().enumerate() {
                 if i > 0 {
-                    part.bytes.push(self.dialect.delimiter);
+                    out.put([self.dialect.delimiter]);
                 }
-                self.field(name.as_bytes(), false, &mut part.bytes);
+                out.append(|out| self.field(name.as_bytes(), i, false, out));
             }
-            self.end_line(&mut part)?;
+            self.end_line(body, &mut out)?;
         }
-        Ok(part.into())
+        Ok(part(out, usize::from(self.header), 0))
     }
 
-    /// A batch's rows.
+    /// The first rows of a batch, as many as fill a part.
     pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
+        cancel::check()?;
+        let rows = batch.num_rows();
         if let Some(parquet) = &mut self.parquet {
-            return parquet.encode(batch).map(pieces);
+            return pieces(&parquet.encode(batch)?, rows);
         }
         if self.format == CopyFormat::Json {
             return self.objects(batch);
         }
-        let mut part = Messages::default();
-        part.bytes.reserve(batch.num_rows() * batch.num_columns() * 10);
-        part.ends.reserve(batch.num_rows());
-        let mut value = Vec::new();
-        for row in 0..batch.num_rows() {
-            if self.format == CopyFormat::Binary {
-                self.begin_binary(&mut part.bytes);
-                part.bytes.extend_from_slice(&(batch.num_columns() as i16).to_be_bytes());
-                for (array, ty) in batch.columns().iter().zip(&self.types) {
-                    binary_field(array, row, *ty, &mut part.bytes);
-                }
-                part.end();
+        let printers: Vec<Printer<'_>> =
+            batch.columns().iter().zip(&self.types).map(|(array, ty)| Printer::new(array, *ty, self.style)).collect();
+        let (mut out, mut row) = (Output::for_values(rows * printers.len()), 0);
+        while row < rows && !out.is_full() {
+            match self.format {
+                CopyFormat::Binary => self.tuple(&printers, row, &mut out)?,
+                _ => self.line(&printers, row, &mut out)?,
+            }
+            row += 1;
+        }
+        Ok(part(out, row, row))
+    }
+
+    /// A row in binary format.
+    fn tuple(&mut self, printers: &[Printer<'_>], row: usize, out: &mut Output) -> Result<(), SqlError> {
+        let body = self.begin_binary(out);
+        out.put((printers.len() as i16).to_be_bytes());
+        for printer in printers {
+            let start = out.begin_value();
+            if !printer.is_null(row) {
+                printer.write_binary(row, out);
+                out.end_value(start);
+            }
+        }
+        Ok(out.end_message(body)?)
+    }
+
+    /// A row in text or CSV format. Each value is written in place, and written again if it may need quotes or escapes.
+    fn line(&mut self, printers: &[Printer<'_>], row: usize, out: &mut Output) -> Result<(), SqlError> {
+        let body = out.begin_message(COPY_DATA);
+        for (i, printer) in printers.iter().enumerate() {
+            if i > 0 {
+                out.put([self.dialect.delimiter]);
+            }
+            if printer.is_null(row) {
+                out.put_slice(&self.dialect.null);
                 continue;
             }
-            for (i, array) in batch.columns().iter().enumerate() {
-                if i > 0 {
-                    part.bytes.push(self.dialect.delimiter);
-                }
-                if array.is_null(row) {
-                    part.bytes.extend_from_slice(&self.dialect.null);
-                    continue;
-                }
-                value.clear();
-                write_styled(array, row, self.types[i], self.style, &mut value);
-                self.field(&value, self.force_quote[i], &mut part.bytes);
+            let start = out.end();
+            let is_numeral = printer.write_text(row, out);
+            let is_plain = (is_numeral && self.numerals_are_plain) || !self.may_be_special(start, out);
+            if !is_plain || self.force_quote[i] {
+                out.append(|out| {
+                    let value = out.split_off(start);
+                    self.field(&value, i, self.force_quote[i], out);
+                });
             }
-            self.end_line(&mut part)?;
         }
-        Ok(part.into())
+        self.end_line(body, out)
+    }
+
+    /// False only if [`CopyEncoder::field`] would leave the value at `start` as it is, FORCE_QUOTE aside.
+    fn may_be_special(&self, start: usize, out: &mut Output) -> bool {
+        let (dialect, length) = (&self.dialect, out.end() - start);
+        let may_be_reserved = dialect.csv && (length == dialect.null.len() || (self.names.len() == 1 && length == END_OF_DATA.len()));
+        self.begins || may_be_reserved || out.has_control_or(start, [dialect.delimiter, if dialect.csv { dialect.quote } else { b'\\' }])
     }
 
     /// Each row on a line, as `row_to_json` writes it.
@@ -121,58 +161,67 @@ impl CopyEncoder {
             as_json(values, &field.with_data_type(values.data_type().clone()), &self.home).map_err(datafusion_error)
         };
         let columns = batch.columns().iter().zip(&self.types).map(column).collect::<Result<Vec<_>, _>>()?;
-        let (keys, mut part) = (self.names.iter().map(|name| quoted(name)).collect::<Vec<_>>(), Messages::default());
+        let (keys, mut out) = (self.names.iter().map(|name| quoted(name)).collect::<Vec<_>>(), Output::default());
         for row in 0..batch.num_rows() {
             let members: Vec<String> =
                 keys.iter().zip(&columns).map(|(key, values)| format!("{key}:{}", values[row].as_deref().unwrap_or("null"))).collect();
+            let body = out.begin_message(COPY_DATA);
             // A value of `json` keeps the line ends between its parts.
-            part.bytes.extend(format!("{{{}}}", members.join(",")).replace(['\n', '\r'], " ").as_bytes());
-            self.end_line(&mut part)?;
+            out.put_slice(format!("{{{}}}", members.join(",")).replace(['\n', '\r'], " ").as_bytes());
+            self.end_line(body, &mut out)?;
         }
-        Ok(part.into())
+        Ok(part(out, batch.num_rows(), batch.num_rows()))
     }
 
     /// What comes last.
     pub(crate) fn finish(&mut self) -> Result<CopyPart, SqlError> {
         if let Some(parquet) = self.parquet.take() {
-            return parquet.finish().map(pieces);
+            return pieces(&parquet.finish()?, 0);
         }
-        let mut part = Messages::default();
-        if self.format == CopyFormat::Binary {
-            self.begin_binary(&mut part.bytes);
-            part.bytes.extend_from_slice(&[0xff, 0xff]);
-            part.end();
+        let (mut out, has_trailer) = (Output::default(), self.format == CopyFormat::Binary);
+        if has_trailer {
+            let body = self.begin_binary(&mut out);
+            out.put([0xff, 0xff]);
+            out.end_message(body)?;
         }
-        Ok(part.into())
+        Ok(part(out, usize::from(has_trailer), 0))
     }
 
-    /// The signature goes with the first row, or with the end when there is none, as PostgreSQL sends it: clients rely on a row a message.
-    fn begin_binary(&mut self, out: &mut Vec<u8>) {
+    /// Begins a message, and returns the position of its body. The signature goes with the first row, or with the end when there is none, as
+    /// PostgreSQL sends it: clients rely on a row a message.
+    fn begin_binary(&mut self, out: &mut Output) -> usize {
+        let body = out.begin_message(COPY_DATA);
         if std::mem::take(&mut self.begins) {
-            out.extend_from_slice(SIGNATURE);
-            out.extend_from_slice(&[0; 8]);
+            out.put_slice(SIGNATURE);
+            out.put([0; 8]);
         }
+        body
     }
 
-    /// Ends a line, and brings it to the client's encoding.
-    fn end_line(&mut self, part: &mut Messages) -> Result<(), SqlError> {
+    /// Ends the line that begins at `body`, and brings it to the client's encoding.
+    fn end_line(&mut self, body: usize, out: &mut Output) -> Result<(), SqlError> {
         self.begins = false;
-        part.bytes.push(b'\n');
+        out.put(*b"\n");
         if let Some(encoding) = &self.encoding {
-            let line = part.bytes.split_off(part.ends.last().copied().unwrap_or(0));
-            encoding.encode(&String::from_utf8_lossy(&line), &mut part.bytes)?;
+            out.append(|out| {
+                if out[body..].is_ascii() {
+                    return Ok(());
+                }
+                let line = out.split_off(body);
+                encoding.encode(&String::from_utf8_lossy(&line), out)
+            })?;
         }
-        part.end();
-        Ok(())
+        Ok(out.end_message(body)?)
     }
 
-    fn field(&self, value: &[u8], force_quote: bool, out: &mut Vec<u8>) {
+    /// Appends a value with the quotes or escapes that it needs.
+    fn field(&self, value: &[u8], column: usize, force_quote: bool, out: &mut Vec<u8>) {
         let dialect = &self.dialect;
         // At the very beginning it would be taken for a mark, and not for a part of the value.
-        let is_mark = self.begins && out.is_empty() && value.starts_with(UTF8_MARK);
+        let is_mark = self.begins && column == 0 && value.starts_with(UTF8_MARK);
         if dialect.csv {
             let special = |b: &u8| *b == dialect.delimiter || *b == dialect.quote || *b == b'\n' || *b == b'\r';
-            let alone = self.names.len() == 1 && value == b"\\.";
+            let alone = self.names.len() == 1 && value == END_OF_DATA;
             if !force_quote && !alone && !is_mark && value != dialect.null && !value.iter().any(special) {
                 out.extend_from_slice(value);
                 return;
@@ -207,42 +256,28 @@ impl CopyEncoder {
     }
 }
 
+/// Whether no [numeral](Printer::NUMERAL_CHARACTERS) needs quotes or escapes.
+fn numerals_are_plain(dialect: &Dialect) -> bool {
+    let in_numerals = |byte: &u8| Printer::NUMERAL_CHARACTERS.contains(byte);
+    ![dialect.delimiter, dialect.quote].iter().chain(dialect.null.first()).any(in_numerals)
+}
+
 /// Bytes of a file as messages that are small enough for any client.
-fn pieces(bytes: Vec<u8>) -> CopyPart {
+fn pieces(bytes: &[u8], rows: usize) -> Result<CopyPart, SqlError> {
     const PIECE_BYTES: usize = 256 << 10;
-    CopyPart {
-        ends: (0..bytes.len()).step_by(PIECE_BYTES).map(|start| bytes.len().min(start + PIECE_BYTES)).collect(),
-        bytes: bytes.into(),
+    let count = bytes.len().div_ceil(PIECE_BYTES);
+    let mut out = Output::with_capacity(bytes.len() + count * Output::HEADER_BYTES);
+    for piece in bytes.chunks(PIECE_BYTES) {
+        let body = out.begin_message(COPY_DATA);
+        out.put_slice(piece);
+        out.end_message(body)?;
     }
+    Ok(part(out, count, rows))
 }
 
-/// Payloads under construction.
-#[derive(Default)]
-struct Messages {
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
+fn part(out: Output, message_count: usize, rows: usize) -> CopyPart {
+    CopyPart { data_bytes: out.end() - message_count * Output::HEADER_BYTES, messages: out.into_bytes(), rows }
 }
 
-impl Messages {
-    fn end(&mut self) {
-        self.ends.push(self.bytes.len());
-    }
-}
-
-impl From<Messages> for CopyPart {
-    fn from(messages: Messages) -> CopyPart {
-        CopyPart { bytes: messages.bytes.into(), ends: messages.ends }
-    }
-}
-
-fn binary_field(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>) {
-    if array.is_null(row) {
-        out.extend_from_slice(&(-1i32).to_be_bytes());
-        return;
-    }
-    let at = out.len();
-    out.extend_from_slice(&[0; 4]);
-    write_binary(array, row, ty, out);
-    let length = (out.len() - at - 4) as i32;
-    out[at..at + 4].copy_from_slice(&length.to_be_bytes());
-}
+#[cfg(test)]
+pub(super) mod tests;

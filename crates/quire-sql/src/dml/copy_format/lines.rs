@@ -47,6 +47,20 @@ impl LineReader {
         self.number.max(1)
     }
 
+    /// The bytes that end each line; `None` before the first has ended, and in the middle of a line.
+    pub(super) fn line_end(&self) -> Option<&'static [u8]> {
+        Some(match self.end.filter(|_| self.begun.is_none())? {
+            End::Newline => b"\n".as_slice(),
+            End::Return => b"\r".as_slice(),
+            End::ReturnNewline => b"\r\n".as_slice(),
+        })
+    }
+
+    /// Counts lines that were read as a block.
+    pub(super) fn skip(&mut self, lines: usize) {
+        self.number += lines as u64;
+    }
+
     /// The line that begins at `data[0]`; `None` when more data is needed, of which `data` is then the beginning. Nothing follows what is complete.
     pub(super) fn next(&mut self, data: &[u8], is_complete: bool) -> Result<Option<Line>, ValueError> {
         let (mut at, mut quoted) = self.begun.take().unwrap_or_else(|| {

@@ -17,6 +17,8 @@ mod parquet_values;
 
 mod source;
 
+mod block;
+
 mod lines;
 
 mod split;

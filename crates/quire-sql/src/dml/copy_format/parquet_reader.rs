@@ -2,18 +2,19 @@
 
 use std::fs::File;
 use std::io::{stdin, stdout};
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
-use arrow::array::RecordBatchReader;
-use arrow::datatypes::{DataType, FieldRef, Schema, TimeUnit};
+use arrow::array::{AsArray, RecordBatch, RecordBatchReader};
+use arrow::datatypes::{DECIMAL64_MAX_PRECISION, DataType, FieldRef, Int32Type, Schema, TimeUnit};
 use arrow::ipc::writer::StreamWriter;
 use bytes::{Buf, Bytes};
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::basic::{ConvertedType, Type as Physical};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::ParquetMetaDataReader;
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::ChunkReader;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type, TypePtr};
 use quire_types::compact;
@@ -25,6 +26,8 @@ const LEVELS_MAX: usize = 48;
 /// Rows of a batch, and about its bytes.
 const BATCH_ROWS: i64 = 8192;
 const BATCH_BYTES: i64 = 8 << 20;
+/// Texts are sent as codes if the file has them in at most this many bytes a row before compression. A text without a code takes at least four.
+const CODED_ROW_BYTES_MAX: i64 = 2;
 /// Of an error, which may quote the file. The node reads it last, so it must fit into a pipe.
 const MESSAGE_CHARS_MAX: usize = 500;
 
@@ -48,11 +51,34 @@ fn send(names: &[String]) -> Result<(), ParquetError> {
     let reader = builder.with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize).build()?;
     let mut writer = StreamWriter::try_new_buffered(File::from(stdout().as_fd().try_clone_to_owned()?), &reader.schema())?;
     for batch in reader {
-        // Texts would bring whole pages of the file.
-        writer.write(&compact(&batch?)?)?;
+        let batch = batch?;
+        for rows in parts(&batch) {
+            // Views would bring whole pages of the file.
+            writer.write(&compact(&batch.slice(rows.start, rows.len()))?)?;
+        }
     }
     writer.finish()?;
     Ok(writer.flush()?)
+}
+
+/// The rows that may be sent at once. The node copies a text for each code, and a small file must not fill its memory that way.
+fn parts(batch: &RecordBatch) -> Vec<Range<usize>> {
+    let mut row_bytes = vec![0; batch.num_rows()];
+    for coded in batch.columns().iter().filter_map(|column| column.as_dictionary_opt::<Int32Type>()) {
+        let entries = coded.values().as_string::<i64>();
+        for (bytes, code) in row_bytes.iter_mut().zip(coded.keys_iter()) {
+            *bytes += code.map_or(0, |code| entries.value_length(code));
+        }
+    }
+    let (mut parts, mut first, mut sum) = (vec![], 0, 0);
+    for (row, bytes) in row_bytes.iter().enumerate() {
+        sum += bytes;
+        if sum >= BATCH_BYTES || row + 1 == row_bytes.len() {
+            parts.push(first..row + 1);
+            (first, sum) = (row + 1, 0);
+        }
+    }
+    parts
 }
 
 fn footer(file: &File) -> Result<Bytes, ParquetError> {
@@ -73,8 +99,36 @@ fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
         ArrowReaderOptions::new().with_parquet_schema(Arc::new(schema)).with_skip_arrow_metadata(has_intervals),
     )?;
     let mut leaves = written.columns().iter();
-    let fields: Vec<FieldRef> = plain.schema().fields().iter().map(|field| wanted(field, &mut leaves)).collect();
+    let mut fields = vec![];
+    for field in plain.schema().fields() {
+        let leaf = written.num_columns() - leaves.len();
+        fields.push(narrowed(wanted(field, &mut leaves), leaf, plain.metadata()));
+    }
     ArrowReaderMetadata::try_new(plain.metadata().clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
+}
+
+/// A column in the form that is the cheapest to send and to check. `leaf` is its position among the file's leaves.
+fn narrowed(field: FieldRef, leaf: usize, file: &ParquetMetaData) -> FieldRef {
+    let all_chunks =
+        |has: fn(&ColumnChunkMetaData) -> bool| file.row_groups().iter().all(|group| group.columns().get(leaf).is_some_and(has));
+    let Some(stored) = file.file_metadata().schema_descr().columns().get(leaf) else { return field };
+    let data_type = match field.data_type() {
+        // The library reads the dictionary of other texts, such as JSON, as bytes.
+        DataType::Utf8View if stored.converted_type() != ConvertedType::UTF8 => return field,
+        DataType::Utf8View if all_chunks(is_coded) => DataType::Dictionary(Box::new(DataType::Int32), Box::new(DataType::LargeUtf8)),
+        DataType::Utf8View => DataType::LargeUtf8,
+        DataType::Decimal128(precision @ ..=DECIMAL64_MAX_PRECISION, scale)
+            if matches!(stored.physical_type(), Physical::INT32 | Physical::INT64) =>
+        {
+            DataType::Decimal64(*precision, *scale)
+        }
+        _ => return field,
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
+}
+
+fn is_coded(chunk: &ColumnChunkMetaData) -> bool {
+    chunk.dictionary_page_offset().is_some() && chunk.uncompressed_size() / CODED_ROW_BYTES_MAX <= chunk.num_values()
 }
 
 /// The schema with intervals as their bytes: the library would drop their months.

@@ -1,11 +1,14 @@
 //! Values of a user's Parquet file as values of a column. They are checked first, since a file may hold what no SQL value is.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, IntervalMonthDayNanoArray, ListArray, StringViewArray, StringViewBuilder};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::{CastOptions, cast_with_options};
-use arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Int64Type, IntervalMonthDayNano, TimeUnit};
+use arrow::compute::{CastOptions, cast_with_options, take};
+use arrow::datatypes::{
+    DataType, Date32Type, Decimal64Type, Decimal128Type, Field, FieldRef, Int32Type, Int64Type, IntervalMonthDayNano, TimeUnit,
+};
 use arrow::error::ArrowError;
 use arrow::json::writer::{Encoder, EncoderFactory, EncoderOptions, NullableEncoder, make_encoder};
 use bytes::Buf;
@@ -31,6 +34,16 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
 
 /// Converts as an assignment does. What is nested, and no list for an array, is taken as JSON.
 pub(super) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+    if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
+        // An entry that the column refuses is an error only if a row has it, which the way through all rows finds out.
+        if (1..values.len()).contains(&coded.values().len())
+            && to.ty.arrow() == DataType::Utf8View
+            && let Ok(entries) = assigned(coded.values(), to, home)
+        {
+            return take(&entries, coded.keys(), None).map_err(unfit);
+        }
+        return assigned(&take(coded.values(), coded.keys(), None).map_err(unfit)?, to, home);
+    }
     if let Some((lists, element)) = values.as_list_opt::<i32>().zip(to.ty.element())
         && !matches!(lists.value_type(), DataType::List(_))
     {
@@ -41,13 +54,46 @@ pub(super) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &Home<'_>) -> Re
     }
     let values = if values.data_type().is_nested() { by_json(values, to.ty, home)? } else { values.clone() };
     let values = scalars(&values, to.ty)?;
+    if values.as_string_view_opt().is_some_and(|texts| fit_as_they_are(texts, to.ty)) {
+        return Ok(values);
+    }
     coerce(values.clone(), &Field::new("", values.data_type().clone(), true), to, "", home)
+}
+
+/// Whether a type with a length has nothing to cut off these texts, which have no zero byte.
+fn fit_as_they_are(texts: &StringViewArray, ty: SqlType) -> bool {
+    match ty {
+        SqlType::Varchar(Some(length)) => texts.lengths().all(|bytes| bytes <= length),
+        SqlType::Char(length) => texts.bytes_iter().all(|text| text.len() <= length as usize && !matches!(text, [.., b' '])),
+        _ => false,
+    }
+}
+
+fn all_within<T: Copy + Into<i64>>(numbers: &[T], range: RangeInclusive<i64>) -> bool {
+    let (least, greatest) = range.into_inner();
+    let mut is_outside = false;
+    for number in numbers {
+        let number: i64 = (*number).into();
+        is_outside |= (number < least) | (number > greatest);
+    }
+    !is_outside
 }
 
 /// The values in the Arrow type that Quire has for them.
 fn scalars(values: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
     match values.data_type() {
         DataType::Null => Ok(values.clone()),
+        DataType::LargeUtf8 => {
+            let texts = strict(values, &DataType::Utf8View)?;
+            if memchr::memchr(0, values.as_string::<i64>().value_data()).is_none() { Ok(texts) } else { scalars(&texts, to) }
+        }
+        DataType::Date32 if all_within(&values.as_primitive::<Date32Type>().values()[..], DAYS.0..=DAYS.1) => Ok(values.clone()),
+        DataType::Decimal64(precision, scale @ 0..) => {
+            let narrow = values.as_primitive::<Decimal64Type>();
+            let wide = narrow.unary::<_, Decimal128Type>(i128::from).with_precision_and_scale(*precision, *scale).map_err(unfit)?;
+            let (wide, greatest): (ArrayRef, i64) = (Arc::new(wide), 10i64.saturating_pow(u32::from(*precision)) - 1);
+            if all_within(&narrow.values()[..], -greatest..=greatest) { Ok(wide) } else { scalars(&wide, to) }
+        }
         DataType::Utf8View if values.as_string_view().bytes_iter().any(|text| memchr::memchr(0, text).is_some()) => {
             Err(ValueError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00"))
         }
@@ -168,5 +214,39 @@ impl EncoderFactory for AsInSql {
             }
         };
         Ok(Some(NullableEncoder::new(Box::new(Texts(texts)), values.logical_nulls())))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use arrow::array::{Decimal64Array, DictionaryArray, Int32Array, LargeStringArray};
+    use quire_types::ColumnId;
+
+    use super::*;
+
+    fn read(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, &'static str> {
+        assigned(&values, &ColumnDef::new(ColumnId(1), "c", ty), &Home::unknown()).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn only_the_entries_that_rows_have_are_refused() {
+        let coded = |second: &str, code: i32| {
+            let codes = Int32Array::from(vec![Some(0), None, Some(code)]);
+            read(Arc::new(DictionaryArray::new(codes, Arc::new(LargeStringArray::from(vec!["a ", second])))), SqlType::Char(2))
+        };
+        let texts = |last: &str| -> ArrayRef { Arc::new(StringViewArray::from(vec![Some("a"), None, Some(last)])) };
+        assert_eq!(coded("éé", 1), Ok(texts("éé")));
+        assert_eq!(coded("abc", 0), Ok(texts("a")));
+        assert_eq!(coded("abc", 1), Err("22001"));
+        assert_eq!(coded("\0", 1), Err("22021"));
+    }
+
+    #[test]
+    fn narrow_decimals_keep_to_their_precision() {
+        let ty = SqlType::Numeric { precision: 3, scale: 1 };
+        let narrow = |value: i64| read(Arc::new(Decimal64Array::from(vec![value]).with_precision_and_scale(3, 1).unwrap()), ty);
+        assert_eq!(narrow(-999).unwrap().as_primitive::<Decimal128Type>().value(0), -999);
+        assert_eq!(narrow(-1000), Err("22003"));
     }
 }

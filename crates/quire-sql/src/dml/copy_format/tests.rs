@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
 use crate::SqlError;
+use crate::dml::copy_format::encode::tests::bodies;
 use crate::dml::copy_format::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
 use crate::values::{Home, Style};
 
@@ -34,7 +35,7 @@ fn show(result: Result<RecordBatch, SqlError>) -> String {
                 Home::unknown(),
             )
             .unwrap();
-            String::from_utf8(encoder.encode(&batch).unwrap().bytes.to_vec()).unwrap().replace('\t', ",").trim_end().replace('\n', ";")
+            String::from_utf8(bodies(&encoder.encode(&batch).unwrap()).concat()).unwrap().replace('\t', ",").trim_end().replace('\n', ";")
         }
     }
 }
@@ -141,6 +142,53 @@ fn binary_data_may_lack_the_mark_of_its_end_and_nothing_else() {
     }
 }
 
+/// No block has a line that comes byte by byte.
+#[test]
+fn blocks_give_the_rows_and_the_first_error_that_single_lines_give() {
+    // Each type with values that it takes, and with others.
+    let kinds = [
+        (SqlType::Varchar(Some(4)), "a;;ab ;éééé;\"a\";\"\";\\N;a\"b\";\"\"\"\";abcd  ", "abcde;\\.;\"a;a\0;\"a\nb\";\"a,b\";a\\"),
+        (SqlType::Int2, "0;-0;7;-32768;32767;007;+1; 2", "32768;-;1.0;;\\N;\"5\";1,2;1\t2"),
+        (SqlType::Int8, "1;-999999999999999999;9223372036854775807", "9223372036854775808;--1;1:;;\\N;1\n"),
+        (SqlType::Numeric { precision: 5, scale: 2 }, "1;-0.5;999.99;12.;.5;1.005;0001;1e1", "1000;999.995;.;-;1.2.;1.x;;\\N"),
+        (SqlType::Date, "2024-02-29;0001-01-01;9999-12-31;1970-1-1", "2023-02-29;0000-01-01;2024-13-01;2024-04-31;2024-01-00"),
+        (SqlType::Char(3), "a;abc;a ;ééé;;\\N", "abcd;a\r;~;\"a\"b"),
+    ];
+    let types = kinds.map(|(ty, _, _)| ty);
+    let mut draws = 0u64;
+    let mut draw = |below: usize| {
+        draws += 1;
+        quire_types::page_checksum(&draws.to_le_bytes()) as usize % below
+    };
+    let mut failures = 0;
+    for case in 0..120 {
+        let (format, delimiter) = [(CopyFormat::Csv, ","), (CopyFormat::Text, "\t")][case % 2];
+        let mut data = String::new();
+        for line in 0..32 {
+            let fields = kinds.map(|(_, good, odd)| {
+                let values: Vec<&str> = if line > 20 && draw(40) == 0 { odd } else { good }.split(';').collect();
+                values[draw(values.len())]
+            });
+            data += &fields.join(delimiter);
+            data += ["\n", "\r\n", "\r"][case % 3];
+        }
+        let data: Vec<u8> = data.bytes().map(|byte| if byte == b'~' { 0xff } else { byte }).collect();
+        let read = |cut| decode(&CopyOptions::new(format), &types, &data, cut).map_err(|error| (error.code, error.message, error.context));
+        let expected = read(1);
+        assert_eq!(read(100 + draw(2000)), expected, "{:?}", String::from_utf8_lossy(&data));
+        failures += usize::from(expected.is_err());
+    }
+    assert!((10..110).contains(&failures), "{failures}");
+}
+
+#[test]
+fn lines_are_counted_through_full_blocks() {
+    let (csv, data) = (CopyOptions::new(CopyFormat::Csv), (0..5000).map(|i| format!("{i},a")).collect::<Vec<_>>().join("\n"));
+    assert_eq!(show(decode(&csv, &TYPES, data.as_bytes(), usize::MAX)), data.replace('\n', ";"));
+    let error = decode(&csv, &TYPES, data.replace("4900", "x").as_bytes(), usize::MAX).unwrap_err();
+    assert_eq!(error.context.as_deref(), Some("COPY t, line 4901, column c0: \"x\""));
+}
+
 proptest! {
     #[test]
     fn every_format_reads_back_what_it_wrote(
@@ -160,9 +208,9 @@ proptest! {
         let batch = RecordBatch::try_new(std::sync::Arc::new(arrow::datatypes::Schema::new(fields)), arrays).unwrap();
         let options = CopyOptions::new([CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary][format]);
         let mut encoder = CopyEncoder::new(options.clone(), &batch.schema(), Style::default(), Home::unknown()).unwrap();
-        let mut data = encoder.header().unwrap().bytes.to_vec();
-        data.extend_from_slice(&encoder.encode(&batch).unwrap().bytes);
-        data.extend_from_slice(&encoder.finish().unwrap().bytes);
+        let mut data = bodies(&encoder.header().unwrap()).concat();
+        data.extend_from_slice(&bodies(&encoder.encode(&batch).unwrap()).concat());
+        data.extend_from_slice(&bodies(&encoder.finish().unwrap()).concat());
         let back = decode(&options, &types, &data, cut).unwrap();
         prop_assert_eq!(back.num_rows(), rows.len());
         for i in 0..3 {

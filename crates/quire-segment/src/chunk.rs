@@ -1,0 +1,147 @@
+//! Writes a page of integers or texts as a Parquet column chunk.
+//!
+//! The library's writer would find the dictionary and the bounds again, value by value. It writes the other types, and all headers.
+
+use std::ops::Range;
+
+use arrow::array::{Array, ArrayRef};
+use bytes::Bytes;
+use parquet::basic::{Compression, Encoding, PageType, Type as PhysicalType};
+use parquet::column::page::{CompressedPage, Page, PageWriteSpec, PageWriter};
+use parquet::column::writer::ColumnCloseResult;
+use parquet::data_type::ByteArray;
+use parquet::file::metadata::{ColumnChunkMetaData, OffsetIndexBuilder, PageEncodingStats};
+use parquet::file::statistics::{Statistics, ValueStatistics};
+use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
+use parquet::schema::types::ColumnDescPtr;
+use quire_types::Datum;
+
+use crate::bounds::Bounds;
+use crate::dictionary::Dictionary;
+use crate::strips::STRIP_BYTES;
+use crate::{SegmentError, hybrid, plain};
+
+/// Rows of a Parquet data page: the unit that its readers skip by.
+pub(crate) const DATA_PAGE_ROWS: usize = 16_384;
+
+/// A column chunk whose offsets count from its own first byte.
+pub(crate) struct Chunk {
+    pub(crate) bytes: Bytes,
+    pub(crate) closed: ColumnCloseResult,
+}
+
+/// Writes the chunks of one column, with the same buffers for all.
+pub(crate) struct ChunkWriter {
+    column: ColumnDescPtr,
+    /// The encoded values of a data page.
+    values: Vec<u8>,
+    /// A Parquet page before compression.
+    body: Vec<u8>,
+    chunk: Vec<u8>,
+}
+
+impl ChunkWriter {
+    pub(crate) fn new(column: ColumnDescPtr) -> ChunkWriter {
+        ChunkWriter { column, values: vec![], body: vec![], chunk: vec![] }
+    }
+
+    pub(crate) fn write(&mut self, page: &ArrayRef, dictionary: Option<&Dictionary>, bounds: &Bounds) -> Result<Chunk, SegmentError> {
+        self.chunk.clear();
+        let (mut counts, mut uncompressed) = (vec![], 0);
+        if let Some(dictionary) = dictionary {
+            uncompressed += self.write_dictionary_page(&dictionary.entries)?.uncompressed_size;
+            counts.push(PageEncodingStats { page_type: PageType::DICTIONARY_PAGE, encoding: Encoding::PLAIN, count: 1 });
+        }
+        let encoding = if dictionary.is_some() { Encoding::RLE_DICTIONARY } else { Encoding::PLAIN };
+        let (data_offset, mut index) = (self.chunk.len(), OffsetIndexBuilder::new());
+        let (mut row, mut coded) = (0, 0);
+        while row < page.len() {
+            let mut end = page.len().min(row + DATA_PAGE_ROWS);
+            self.values.clear();
+            if let Some(dictionary) = dictionary {
+                let present = end - row - page.nulls().map_or(0, |nulls| nulls.slice(row, end - row).null_count());
+                self.values.push(dictionary.width() as u8);
+                hybrid::write(&dictionary.codes[coded..coded + present], dictionary.width(), &mut self.values);
+                coded += present;
+            } else {
+                end = plain::write(page, self.column.physical_type(), row..end, STRIP_BYTES, &mut self.values)?;
+            }
+            let offset = self.chunk.len();
+            let written = self.write_data_page(page, row..end, encoding)?;
+            index.append_offset_and_size(offset as i64, written.compressed_size as i32);
+            index.append_row_count((end - row) as i64);
+            uncompressed += written.uncompressed_size;
+            row = end;
+        }
+        let index = index.build();
+        counts.push(PageEncodingStats { page_type: PageType::DATA_PAGE, encoding, count: index.page_locations().len() as i32 });
+        let metadata = ColumnChunkMetaData::builder(self.column.clone())
+            .set_compression(Compression::LZ4_RAW)
+            .set_encodings(vec![Encoding::PLAIN, Encoding::RLE, encoding])
+            .set_page_encoding_stats(counts)
+            .set_total_compressed_size(self.chunk.len() as i64)
+            .set_total_uncompressed_size(uncompressed as i64)
+            .set_num_values(page.len() as i64)
+            .set_dictionary_page_offset(dictionary.map(|_| 0))
+            .set_data_page_offset(data_offset as i64)
+            .set_statistics(statistics(self.column.physical_type(), bounds, page.null_count() as u64))
+            .build()?;
+        let (bytes_written, rows_written) = (self.chunk.len() as u64, page.len() as u64);
+        let closed =
+            ColumnCloseResult { bytes_written, rows_written, metadata, bloom_filter: None, column_index: None, offset_index: Some(index) };
+        Ok(Chunk { bytes: Bytes::copy_from_slice(&self.chunk), closed })
+    }
+
+    fn write_dictionary_page(&mut self, entries: &ArrayRef) -> Result<PageWriteSpec, SegmentError> {
+        self.body.clear();
+        plain::write(entries, self.column.physical_type(), 0..entries.len(), usize::MAX, &mut self.body)?;
+        let buf = lz4_flex::block::compress(&self.body).into();
+        self.append(Page::DictionaryPage { buf, num_values: entries.len() as u32, encoding: Encoding::PLAIN, is_sorted: false })
+    }
+
+    /// A data page has the length of its definition levels, these levels, and `self.values`.
+    fn write_data_page(&mut self, page: &ArrayRef, rows: Range<usize>, encoding: Encoding) -> Result<PageWriteSpec, SegmentError> {
+        let (count, mut levels) = (rows.len(), vec![]);
+        match page.nulls() {
+            Some(nulls) => hybrid::write(&rows.map(|row| u16::from(nulls.is_valid(row))).collect::<Vec<_>>(), 1, &mut levels),
+            None => hybrid::write_run(1, count, 1, &mut levels),
+        }
+        self.body.clear();
+        self.body.extend_from_slice(&(levels.len() as u32).to_le_bytes());
+        self.body.extend_from_slice(&levels);
+        self.body.extend_from_slice(&self.values);
+        let buf = lz4_flex::block::compress(&self.body).into();
+        let (def_level_encoding, rep_level_encoding) = (Encoding::RLE, Encoding::RLE);
+        self.append(Page::DataPage { buf, num_values: count as u32, encoding, def_level_encoding, rep_level_encoding, statistics: None })
+    }
+
+    /// Appends the compressed form of `self.body` behind its header.
+    fn append(&mut self, page: Page) -> Result<PageWriteSpec, SegmentError> {
+        let mut sink = TrackedWrite::new(&mut self.chunk);
+        let written = SerializedPageWriter::new(&mut sink).write_page(CompressedPage::new(page, self.body.len()))?;
+        sink.into_inner()?;
+        Ok(written)
+    }
+}
+
+/// The manifest's bounds, for other readers of the file. The bounds of texts may be cut, so they are not marked as exact.
+fn statistics(physical: PhysicalType, (min, max): &Bounds, nulls: u64) -> Statistics {
+    let nulls = Some(nulls);
+    if physical == PhysicalType::BYTE_ARRAY {
+        let (min, max) = match (min, max) {
+            (Some(Datum::Text(min)), Some(Datum::Text(max))) => (Some(ByteArray::from(min.as_str())), Some(ByteArray::from(max.as_str()))),
+            _ => (None, None),
+        };
+        return Statistics::ByteArray(ValueStatistics::new(min, max, None, nulls, false).with_min_is_exact(false).with_max_is_exact(false));
+    }
+    let [min, max] = [min, max].map(|bound| match bound {
+        Some(Datum::Int(number)) => Some(*number),
+        Some(Datum::Decimal(number)) => Some(*number as i64),
+        _ => None,
+    });
+    if physical == PhysicalType::INT32 {
+        let [min, max] = [min, max].map(|bound| bound.map(|number| number as i32));
+        return Statistics::Int32(ValueStatistics::new(min, max, None, nulls, false).with_backwards_compatible_min_max(true));
+    }
+    Statistics::Int64(ValueStatistics::new(min, max, None, nulls, false).with_backwards_compatible_min_max(true))
+}

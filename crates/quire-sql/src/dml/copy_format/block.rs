@@ -1,0 +1,148 @@
+//! Splits many lines into their fields in one pass, so that they can be parsed a column at a time.
+//!
+//! A block has only regular lines: each has a field for each column, and each field's value stands in the data as it is. The block
+//! ends before any other line, which is left to `lines` and `split`.
+
+use crate::dml::copy_format::options::Dialect;
+use crate::values::FieldRange;
+
+/// The fields of a block and their text stay in the processor's cache while one column after the other is parsed.
+const FIELDS_MAX: usize = 4096;
+/// The bytes of a block. A line that is longer gains nothing here.
+const BYTES_MAX: usize = 256 << 10;
+/// The bytes that are searched at once: one for each bit of a word.
+const WINDOW: usize = 64;
+
+pub(super) struct Block {
+    columns: usize,
+    rows_max: usize,
+    /// Column after column, each with room for `rows_max`.
+    fields: Vec<FieldRange>,
+    /// Where each line begins, and where the last one ends.
+    starts: Vec<usize>,
+}
+
+impl Block {
+    /// There is at least one column.
+    pub(super) fn new(columns: usize) -> Block {
+        // With a power of two, the fields of a row would compete for one set of the cache.
+        Block { columns, rows_max: (FIELDS_MAX / columns) | 7, fields: vec![], starts: vec![0] }
+    }
+
+    pub(super) fn rows(&self) -> usize {
+        self.starts.len() - 1
+    }
+
+    /// The bytes before a line.
+    pub(super) fn start(&self, row: usize) -> usize {
+        self.starts[row]
+    }
+
+    pub(super) fn column(&self, column: usize) -> &[FieldRange] {
+        &self.fields[column * self.rows_max..][..self.rows()]
+    }
+
+    /// Takes the regular lines at the front of `data`. They end with `line_end`, and have no zero byte.
+    pub(super) fn split(&mut self, data: &[u8], dialect: &Dialect, line_end: &[u8]) {
+        let data = &data[..data.len().min(BYTES_MAX)];
+        self.fields.resize(self.columns * self.rows_max, FieldRange::NULL);
+        self.starts.truncate(1);
+        let mut marks = Marks::new(data, dialect.delimiter, if dialect.csv { dialect.quote } else { b'\\' });
+        let mut start = 0;
+        for row in 0..self.rows_max {
+            // This may be the marker that ends the data.
+            if matches!(data[start..], [b'\\', b'.', ..]) {
+                return;
+            }
+            for column in 0..self.columns {
+                let Some((field, end)) = marks.field(start, dialect) else { return };
+                if data[end] != if column + 1 == self.columns { line_end[0] } else { dialect.delimiter } {
+                    return;
+                }
+                self.fields[column * self.rows_max + row] = field;
+                start = end + 1;
+            }
+            if let [_, second] = line_end {
+                if marks.take() != Some(start) || data[start] != *second {
+                    return;
+                }
+                start += 1;
+            }
+            self.starts.push(start);
+        }
+    }
+}
+
+/// The positions of delimiters, line ends, zeros and the special byte, in ascending order.
+struct Marks<'a> {
+    data: &'a [u8],
+    delimiter: u8,
+    /// The quote of CSV, or the backslash of the text format.
+    special: u8,
+    /// Where the window begins, and its marks that are not taken yet.
+    window: usize,
+    bits: u64,
+}
+
+impl<'a> Marks<'a> {
+    fn new(data: &'a [u8], delimiter: u8, special: u8) -> Marks<'a> {
+        Marks { data, delimiter, special, window: 0, bits: search(data, delimiter, special) }
+    }
+
+    #[inline(always)]
+    fn take(&mut self) -> Option<usize> {
+        while self.bits == 0 {
+            self.window += WINDOW;
+            self.bits = search(self.data.get(self.window..)?, self.delimiter, self.special);
+        }
+        let at = self.window + self.bits.trailing_zeros() as usize;
+        self.bits &= self.bits - 1;
+        Some(at)
+    }
+
+    /// The field that begins at `start`, and the mark behind it. The caller checks that this mark ends a field.
+    #[inline(always)]
+    fn field(&mut self, start: usize, dialect: &Dialect) -> Option<(FieldRange, usize)> {
+        let data = self.data;
+        let mut end = self.take()?;
+        if data[end] != self.special {
+            let is_null = end - start == dialect.null.len() && (start == end || data[start..end] == dialect.null[..]);
+            return Some((if is_null { FieldRange::NULL } else { FieldRange { start: start as u32, end: end as u32 } }, end));
+        }
+        if !dialect.csv {
+            end = self.take()?;
+            return (matches!(data[start..end], [b'\\', b'N']) && matches!(dialect.null[..], [b'\\', b'N']))
+                .then_some((FieldRange::NULL, end));
+        }
+        if end != start || dialect.escape != dialect.quote {
+            return None;
+        }
+        end = self.take()?;
+        while data[end] == self.delimiter {
+            end = self.take()?;
+        }
+        (data[end] == self.special && self.take()? == end + 1).then_some((FieldRange { start: start as u32 + 1, end: end as u32 }, end + 1))
+    }
+}
+
+/// A bit for each mark in the first window of `data`.
+fn search(data: &[u8], delimiter: u8, special: u8) -> u64 {
+    let Some(window) = data.first_chunk::<WINDOW>() else {
+        // Marks are ASCII.
+        let mut padded = [0xff; WINDOW];
+        padded[..data.len()].copy_from_slice(data);
+        return search(&padded, delimiter, special);
+    };
+    // The compiler makes vector instructions of this loop.
+    let mut flags = *window;
+    for flag in &mut flags {
+        let byte = *flag;
+        *flag = u8::from((byte ^ delimiter).min(byte ^ special).min(byte ^ b'\n').min(byte ^ b'\r').min(byte) == 0);
+    }
+    let mut bits = 0;
+    for word in flags.as_chunks::<8>().0 {
+        // The product gathers the lowest bit of each byte in the highest byte.
+        bits = (bits >> 8) | (u64::from_le_bytes(*word).wrapping_mul(0x0102_0408_1020_4080) & (0xff << 56));
+    }
+    bits
+}
