@@ -22,7 +22,9 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-bench", 1, &["quire-kit"]),
     ("quire-import", 1, &["quire-kit"]),
     ("quire-iceberg", 2, &["quire-segment"]),
-    ("quire-scan", 2, &["quire-kit", "quire-segment"]),
+    ("quire-vector", 1, &[]),
+    ("quire-scan", 2, &["quire-kit", "quire-segment", "quire-vector"]),
+    ("quire-operators", 2, &["quire-kit", "quire-segment", "quire-vector", "quire-walk"]),
     ("quire-optimizer", 2, &["quire-walk"]),
     ("quire-functions", 2, &["quire-kit"]),
     ("quire-walk", 1, &[]),
@@ -42,7 +44,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-iceberg",
         ],
     ),
-    ("quire-distributed", 3, &["quire-kit", "quire-walk", "quire-client", "quire-functions", "quire-optimizer"]),
+    ("quire-distributed", 3, &["quire-kit", "quire-walk", "quire-client", "quire-functions", "quire-optimizer", "quire-operators"]),
     (
         "quire-sql",
         4,
@@ -54,6 +56,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-walk",
             "quire-plpgsql",
             "quire-optimizer",
+            "quire-operators",
             "quire-scan",
             "quire-client",
             "quire-cache",
@@ -92,7 +95,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 
 /// (dependency, the crates that may name it).
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
-    ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-distributed"]),
+    ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"]),
     ("sqlparser", &["quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),

@@ -74,6 +74,7 @@ class DuckDb(Engine):
         config: dict[str, Any] = {"threads": settings.threads, "temp_directory": str(settings.work / f"{settings.engine}.tmp")}
         self.module = duckdb
         self.connection = duckdb.connect(self.target(), config=config)
+        self.connection.execute("SET enable_progress_bar = false")
 
     def target(self) -> str:
         return ":memory:"

@@ -375,7 +375,14 @@ async fn kept_operators_know_nothing_of_other_runs() -> Result<()> {
             true,
         ),
         // What counts as sorted by one constant is not so by two.
-        ("SELECT id FROM child WHERE id = ? UNION ALL SELECT 4 ORDER BY id DESC", false),
+        ("SELECT id FROM child WHERE id = ? UNION ALL SELECT 4 ORDER BY id DESC", true),
+        // A sort by a numeric of any length, and a subquery that is planned once for two places.
+        ("SELECT parent, stddev(n) FROM child WHERE id > ? GROUP BY parent ORDER BY 2, 1", true),
+        (
+            "WITH m AS (SELECT min(n) AS v FROM child WHERE id > ?)
+             SELECT id FROM child WHERE n < (SELECT v FROM m) UNION ALL SELECT parent FROM child WHERE n = (SELECT v FROM m) ORDER BY 1",
+            true,
+        ),
         ("SELECT count(*), max(n) FROM child", false),
     ] {
         let ask = |value: char| query.replace('?', &value.to_string());

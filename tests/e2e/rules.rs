@@ -19,7 +19,7 @@ use table::Table;
 use text::Query;
 
 /// Each has a switch: the session's parameter `quire.…`. `quire.ordered_grouping`, which wants larger tables, is in ordered_grouping.rs.
-const RULES: [&str; 8] = [
+const RULES: [&str; 13] = [
     "join_reordering",
     "semi_join_pushdown",
     "magic_sets",
@@ -28,6 +28,11 @@ const RULES: [&str; 8] = [
     "tabulated_conditions",
     "join_keys",
     "direct_grouping",
+    "eager_aggregation",
+    "hash_grouping",
+    "direct_windows",
+    "join_reduction",
+    "late_columns",
 ];
 /// Those that plans show.
 const IN_PLANS: [&str; 7] =
@@ -239,4 +244,46 @@ async fn shapes_of_the_join_order_benchmark() -> Result<()> {
 #[tokio::test]
 async fn shapes_of_tpcds() -> Result<()> {
     shapes("retail", &OF_SHAPE).await
+}
+
+/// A query's operators, one a line.
+async fn operators(session: &mut Session, sql: &str) -> Result<String> {
+    let shown = session.run(Protocol::Simple, &format!("EXPLAIN {sql}")).await?;
+    Ok(shown.rows.iter().flatten().flatten().map(|line| format!("{line}\n")).collect())
+}
+
+#[tokio::test]
+async fn rows_are_dropped_before_they_cost_work() -> Result<()> {
+    let quire = start().await?;
+    let mut session = Session::open(quire.address()).await?;
+    for statement in [
+        "CREATE TABLE many AS SELECT i AS k, i % 7 AS v FROM generate_series(1, 2000) AS s(i)",
+        "CREATE TABLE few AS SELECT i AS k, i AS w FROM generate_series(1, 5) AS s(i)",
+        "SET quire.explain_operators = on",
+        "SET quire.target_partitions = 2",
+        "SET quire.batch_rows = 2",
+    ] {
+        session.run(Protocol::Simple, statement).await?;
+    }
+    sealed(&quire).await?;
+
+    // The upper join filters both scans of the lower one, and the lower join its probe side.
+    let plan =
+        operators(&mut session, "SELECT * FROM few WHERE k IN (SELECT b.k FROM many a, many b WHERE a.k = b.k AND a.v <= b.v)").await?;
+    ensure!(plan.matches("DynamicFilter").count() == 3 && plan.contains("DeferredExec"), "{plan}");
+
+    let pairs = "WITH p AS (SELECT a.k, a.v + b.v AS v FROM many a JOIN many b ON a.k = b.k) ";
+    let plan = operators(&mut session, &format!("{pairs} SELECT k, v FROM p UNION ALL SELECT k, v FROM p")).await?;
+    ensure!(plan.contains("SharedExec"), "{plan}");
+    let filtered = |least: u32| format!("SELECT v FROM few LEFT JOIN p ON few.k = p.k WHERE few.w > {least}");
+    let plan = operators(&mut session, &format!("{pairs} {} UNION ALL {}", filtered(1), filtered(2))).await?;
+    ensure!(!plan.contains("SharedExec"), "{plan}");
+
+    let plan =
+        operators(&mut session, "SELECT * FROM (SELECT 1 AS kind, k FROM many UNION ALL SELECT 2, k FROM few) u WHERE kind = 2").await?;
+    ensure!(!plan.contains("table=many") && !plan.contains("filters="), "{plan}");
+
+    let plan = operators(&mut session, "SELECT k, abs(sum(v)) FROM many GROUP BY k ORDER BY count(*), k LIMIT 3").await?;
+    ensure!(plan.split_once("TopK").is_some_and(|(above, below)| above.contains("abs(") && !below.contains("abs(")), "{plan}");
+    Ok(())
 }

@@ -16,7 +16,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion_distributed::TaskMetrics;
 use futures::StreamExt;
 use quire_functions::SqlError;
-use quire_optimizer::aggregate_of;
+use quire_operators::aggregate_of;
 use quire_types::{bytes_of_rows, compact};
 use serde::{Deserialize, Serialize};
 

@@ -20,7 +20,7 @@ const BY_LAST: &str = "quire_divide quire_exact_divide quire_exact_modulo quire_
     split_part";
 const BY_ANY: &str = "quire_domain ln log log10 sqrt power pow asin acos chr decode make_date make_time make_timestamp make_timestamptz \
     to_date to_timestamp to_number json_array_length jsonb_array_length";
-const CAST: &str = "quire_cast";
+pub(crate) const CAST: &str = "quire_cast";
 
 /// Where a value is asked for, operands are written twice. That is done to so many levels, one within the other.
 const DOUBLED_MAX: usize = 4;

@@ -24,8 +24,18 @@ extensions_options! {
         pub join_keys: bool, default = true
         /// Rows are grouped as they come where a table lies in the order of what they are grouped by.
         pub ordered_grouping: bool, default = true
-        /// Groups that come one after the other, and few groups of short strings, are told without a hash table.
+        /// Groups that come one after the other, and groups of dictionary codes or dense integers, are told without a hash table.
         pub direct_grouping: bool, default = true
+        /// Rows are grouped below joins, and DISTINCT aggregates in two steps.
+        pub eager_aggregation: bool, default = true
+        /// Rows are grouped by Quire's own hash aggregation.
+        pub hash_grouping: bool, default = true
+        /// Windows, the top rows of each group and sorts use Quire's own operators.
+        pub direct_windows: bool, default = true
+        /// Outer joins become inner or anti joins, and inner joins semi joins, where they can.
+        pub join_reduction: bool, default = true
+        /// Columns that no sort key reads are computed after ORDER BY and LIMIT.
+        pub late_columns: bool, default = true
     }
 }
 
@@ -34,7 +44,7 @@ impl ConfigExtension for OptimizerOptions {
 }
 
 impl OptimizerOptions {
-    fn all(&self) -> [bool; 9] {
+    fn all(&self) -> [bool; 14] {
         let OptimizerOptions {
             join_reordering,
             semi_join_pushdown,
@@ -45,6 +55,11 @@ impl OptimizerOptions {
             join_keys,
             ordered_grouping,
             direct_grouping,
+            eager_aggregation,
+            hash_grouping,
+            direct_windows,
+            join_reduction,
+            late_columns,
         } = *self;
         [
             join_reordering,
@@ -56,6 +71,11 @@ impl OptimizerOptions {
             join_keys,
             ordered_grouping,
             direct_grouping,
+            eager_aggregation,
+            hash_grouping,
+            direct_windows,
+            join_reduction,
+            late_columns,
         ]
     }
 }

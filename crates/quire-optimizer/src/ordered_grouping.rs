@@ -96,7 +96,7 @@ impl OrderedGrouping {
 
     /// The same grouping in one step over a leaf in order; `None` for another node, or where it cannot be had or is not worth while.
     fn grouped_in_order(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        let Some(partial) = two_steps(plan) else { return Ok(None) };
+        let Some(partial) = two_steps(plan).filter(|partial| reads_leaf(partial.input())) else { return Ok(None) };
         let expected = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new())?;
         if expected.num_rows.get_value().is_none_or(|groups| *groups < GROUPS_MIN) {
             return Ok(None);
@@ -159,6 +159,11 @@ fn two_steps(plan: &Arc<dyn ExecutionPlan>) -> Option<&AggregateExec> {
 /// Whether an operator gives rows of its input as they come, with columns of it and others.
 fn passes_on(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.is::<FilterExec>() || plan.is::<ProjectionExec>() || plan.is::<CooperativeExec>() || is_less_known(plan.as_ref())
+}
+
+/// Whether only such operators stand above a leaf. That is quicker to tell than the statistics of joins.
+fn reads_leaf(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.children().into_iter().all(|input| passes_on(plan) && reads_leaf(input))
 }
 
 /// Which column of its input such an operator shows as its column, unchanged.

@@ -14,6 +14,12 @@ use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRul
 use quire_walk::{PlanWalk, Walk};
 
 use crate::contains::contains_expression;
+use crate::distinct_counts::DistinctCounts;
+use crate::eager_aggregation::EagerAggregation;
+use crate::estimate::Estimator;
+use crate::excluded_branches::ExcludedBranches;
+use crate::existence_joins::ExistenceJoins;
+use crate::outer_joins::OuterJoins;
 use crate::rule::contains;
 use crate::semi_join::SemiJoinPushdown;
 use crate::{
@@ -40,6 +46,8 @@ const PUSH_DOWN_FILTER: &str = "push_down_filter";
 /// Both passes as one list, for an optimizer that is to make a single pass (`max_passes = 1`): DataFusion's rules with ours among them.
 pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) -> Vec<Rule> {
     let mut first: Vec<Rule> = defaults.into_iter().flat_map(on_true_grounds).map(in_our_terms).collect();
+    let place = first.iter().position(|rule| rule.name() == "eliminate_outer_join").expect("DataFusion has this rule");
+    first.insert(place + 1, Arc::new(OuterJoins));
     let place = first.iter().position(|rule| rule.name() == PUSH_DOWN_FILTER).expect("DataFusion has this rule");
     let last = first.split_off(place + 1);
     let named = |name: &str| first.iter().find(|rule| rule.name() == name).cloned();
@@ -51,7 +59,17 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
     first.extend(own.iter().cloned());
     let all = first.iter().chain(&last).cloned().collect();
     first.push(Arc::new(LeftOver(Optimizer::with_rules(all))));
-    first.into_iter().chain(again).chain(own).chain(keys).chain(last).collect()
+    let last = with_split_aggregates(last, &tables);
+    let existence: Rule = Arc::new(ExistenceJoins(Estimator::new(tables)));
+    first.into_iter().chain(again).chain(own).chain(keys).chain(last).chain([existence]).collect()
+}
+
+/// Adds the rules that aggregate in two steps. They need joins in their final order, and arguments that are still whole.
+fn with_split_aggregates(mut last: Vec<Rule>, tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
+    let place = last.iter().position(|rule| rule.name() == "eliminate_group_by_constant").expect("DataFusion has this rule");
+    last.insert(place + 1, Arc::new(DistinctCounts::new(tables.clone())));
+    last.insert(place + 2, Arc::new(EagerAggregation::new(tables.clone())));
+    last
 }
 
 /// The rule, after one that makes hold what it relies on.
@@ -83,6 +101,7 @@ fn in_our_terms(rule: Rule) -> Rule {
 fn own_rules(tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
     vec![
         Arc::new(excluded_partitions::ExcludedTables(tables.clone())),
+        Arc::new(ExcludedBranches),
         Arc::new(SemiJoinPushdown::new(tables.clone())),
         Arc::new(magic_set::MagicSet::new(tables.clone())),
         Arc::new(JoinOrder::new(tables.clone())),

@@ -1,7 +1,9 @@
 //! Which of the physical rules run, and in which order: DataFusion's and ours.
 
+mod equal_columns;
 mod kept_order;
 pub(crate) mod known_order;
+mod late_columns;
 mod limited_groups;
 mod limited_windows;
 mod merge_keys;
@@ -21,13 +23,13 @@ use datafusion::physical_plan::filter::FilterExec;
 use quire_walk::Walk;
 
 use crate::barrier::{self, RaiseBarriers, RemoveBarriers};
-use crate::decimals::DecimalArithmetic;
-use crate::grouping::Grouping;
 use crate::ordered_grouping::{LeafInOrder, OrderedGrouping};
 use crate::shared_subplans::{SameLeaf, SharedSubplans};
+use equal_columns::EqualColumns;
 use kept_order::{KeptOrder, KeptSorts};
 pub use known_order::is_less_known;
 use known_order::{KnownConstants, KnownOrder};
+use late_columns::LateColumns;
 use limited_groups::LimitedGroups;
 use limited_windows::LimitedWindows;
 use running_filters::RunningFilters;
@@ -78,13 +80,13 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     let place = rules.iter().position(is("EnsureCooperative")).expect("DataFusion has this rule, before dynamic filters");
     rules.insert(place, Arc::new(RaiseBarriers));
     rules.insert(place, Arc::new(SharedSubplans::new(same_leaf)));
+    rules.insert(place, Arc::new(LateColumns));
     rules.insert(place, Arc::new(KeptOrder));
     // Last: other rules know operators, not what stands for them.
     rules.push(Arc::new(RemoveBarriers));
+    rules.push(Arc::new(EqualColumns));
     rules.push(Arc::new(OrderedGrouping::new(leaf_in_order)));
     rules.push(Arc::new(Refused));
-    rules.push(Arc::new(DecimalArithmetic));
-    rules.push(Arc::new(Grouping));
     rules.insert(0, Arc::new(KeptSorts));
     // First: others go by what is known.
     rules.insert(0, Arc::new(KnownOrder));

@@ -1,11 +1,13 @@
 //! A part that occurs more than once in a physical plan is computed once, and each place reads what it gave.
 //!
 //! DataFusion plans a CTE again for each place that names it. The rule finds the parts that came out alike and puts a [`SharedExec`] on
-//! top of each. It looks at the whole plan, scalar sub-queries included, so it does not matter how the query said it.
+//! top of each. It looks at the whole plan, scalar sub-queries included, so it does not matter how the query said it. A join is not
+//! shared where the running filters that it would lose save more ([`cost`]).
 //!
 //! Copies of a CTE whose values differ from call to call ([`copy_of`](crate::copy_of)) are shared in any case: there it is no matter of speed.
 
 mod batches;
+mod cost;
 mod exec;
 mod run;
 mod same;
@@ -30,7 +32,11 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, replace_children_if_necessary};
 
 use crate::OptimizerOptions;
+use crate::eager_aggregation::is_partial;
+use crate::filter_paths::{KeyFilter, at_inputs};
+use crate::physical_rules::known_order::window_of;
 use crate::volatile_expressions::number_of;
+use cost::Costs;
 use exec::{Shared, SharedExec};
 use same::{repeatable, same};
 
@@ -69,7 +75,7 @@ impl PhysicalOptimizerRule for SharedSubplans {
             return Ok(plan);
         }
         let mut parts = Parts::of(candidates, &self.same_leaf);
-        parts.count(&plan);
+        parts.choose(&plan, &Costs::new(config.execution.batch_size.get()))?;
         if parts.alike.iter().all(|part| part.uses < 2) {
             return Ok(plan);
         }
@@ -93,8 +99,8 @@ fn runs_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
 /// Whether to keep what this operator gives is cheaper than to run it once more.
 fn costly(plan: &Arc<dyn ExecutionPlan>) -> bool {
     match plan.downcast_ref::<AggregateExec>() {
-        Some(aggregate) => matches!(aggregate.mode().output_mode(), AggregateOutputMode::Final),
-        None => plan.is::<HashJoinExec>() || plan.is::<SortExec>(),
+        Some(aggregate) => matches!(aggregate.mode().output_mode(), AggregateOutputMode::Final) && !is_partial(aggregate),
+        None => plan.is::<HashJoinExec>() || plan.is::<SortExec>() || window_of(plan).is_some(),
     }
 }
 
@@ -116,10 +122,10 @@ fn find(plan: &Arc<dyn ExecutionPlan>, is_candidate: fn(&Arc<dyn ExecutionPlan>)
     }
 }
 
-/// Whether two parts give the same rows, each of which would give them again or is a copy.
+/// Whether two parts give the same rows.
 fn alike(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_leaf: &SameLeaf) -> bool {
     match (number_of(a.as_ref()), number_of(b.as_ref())) {
-        (None, None) => same(a, b, same_leaf),
+        (None, None) => same(a, b, same_leaf) && repeatable(a),
         (a, b) => a == b,
     }
 }
@@ -154,7 +160,7 @@ struct Parts {
 /// Parts that are alike.
 struct Alike {
     first: Arc<dyn ExecutionPlan>,
-    /// How many of them remain when larger parts around them are shared.
+    /// How many of them there are; after [`Parts::choose`], how many read the shared rows.
     uses: usize,
     /// Set at the first of them.
     shared: Option<(Arc<Shared>, Arc<dyn ExecutionPlan>)>,
@@ -167,30 +173,55 @@ fn address(plan: &Arc<dyn ExecutionPlan>) -> *const () {
 impl Parts {
     fn of(candidates: Vec<Arc<dyn ExecutionPlan>>, same_leaf: &SameLeaf) -> Parts {
         let mut parts = Parts::default();
-        for plan in candidates.into_iter().filter(|plan| is_copy(plan) || repeatable(plan)) {
+        for plan in candidates {
             let known = parts.alike.iter().position(|known| alike(&known.first, &plan, same_leaf));
             parts.of.insert(address(&plan), known.unwrap_or(parts.alike.len()));
-            if known.is_none() {
-                parts.alike.push(Alike { first: plan, uses: 0, shared: None });
+            match known {
+                Some(known) => parts.alike[known].uses += 1,
+                None => parts.alike.push(Alike { first: plan, uses: 1, shared: None }),
             }
         }
         parts
     }
 
-    /// Counts uses. What is in the second and later of parts alike will not run, and does not count.
-    fn count(&mut self, plan: &Arc<dyn ExecutionPlan>) {
+    /// Decides which parts are shared. Each round gives up the outermost one that is cheaper apart, whose inner parts then have more places.
+    fn choose(&mut self, plan: &Arc<dyn ExecutionPlan>, costs: &Costs) -> Result<()> {
+        'rounds: while self.alike.iter().any(|part| part.uses > 1) {
+            let mut places = vec![vec![]; self.alike.len()];
+            self.find_places(plan, vec![], &mut places);
+            for (part, places) in self.alike.iter_mut().zip(&places) {
+                if places.len() > 1 && costs.is_cheaper_apart(&part.first, places)? {
+                    part.uses = 0;
+                    continue 'rounds;
+                }
+            }
+            for (part, places) in self.alike.iter_mut().zip(&places) {
+                part.uses = places.len();
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// Notes each part's places, as the filters that arrive there. What is in the second and later of parts alike will not run, and does not count.
+    fn find_places<'a>(&self, plan: &'a Arc<dyn ExecutionPlan>, mut filters: Vec<KeyFilter<'a>>, places: &mut [Vec<Vec<KeyFilter<'a>>>]) {
         if runs_again(plan) {
             return;
         }
-        if let Some(&part) = self.of.get(&address(plan)) {
-            self.alike[part].uses += 1;
-            if self.alike[part].uses > 1 {
+        if let Some(part) = self.repeated(plan) {
+            places[part].push(std::mem::take(&mut filters));
+            if places[part].len() > 1 {
                 return;
             }
         }
-        for child in plan.children() {
-            self.count(child);
+        for (input, filters) in at_inputs(plan, &filters) {
+            self.find_places(input, filters, places);
         }
+    }
+
+    /// The place in `alike` of a part that has several uses.
+    fn repeated(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
+        self.of.get(&address(plan)).copied().filter(|&part| self.alike[part].uses > 1)
     }
 
     /// The plan in which parts alike are shared. All of them get the first one's input, so that the readers of a part within them are
@@ -199,7 +230,7 @@ impl Parts {
         if runs_again(&plan) {
             return Ok(plan);
         }
-        let part = self.of.get(&address(&plan)).copied().filter(|&part| self.alike[part].uses > 1);
+        let part = self.repeated(&plan);
         if let Some((shared, input)) = part.and_then(|part| self.alike[part].shared.as_ref()) {
             let shared = Arc::new(SharedExec::new(shared.clone(), input.clone()));
             return if is_copy(&plan) { arranged_as(&plan, shared) } else { Ok(shared) };

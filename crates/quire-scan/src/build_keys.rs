@@ -9,8 +9,9 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use arrow::array::{Array, ArrayRef};
-use arrow::buffer::{BooleanBuffer, Buffer};
+use arrow::buffer::BooleanBuffer;
 use parking_lot::Mutex;
+use quire_vector::Integers;
 
 use crate::morsel::Keys;
 
@@ -35,6 +36,10 @@ pub struct BuildKeys {
     /// Parts of the build side that are not read to their end.
     open: AtomicUsize,
     given_up: AtomicBool,
+    /// Whether a key is below the bounds, and whether one is above them.
+    has_outside: [AtomicBool; 2],
+    /// The least and the greatest key, if all numbers between them are keys too, as the days of a month are.
+    gapless: OnceLock<Option<(i128, i128)>>,
 }
 
 impl BuildKeys {
@@ -49,6 +54,8 @@ impl BuildKeys {
             keys: AtomicUsize::new(0),
             open: AtomicUsize::new(parts),
             given_up: AtomicBool::new(false),
+            has_outside: Default::default(),
+            gapless: OnceLock::new(),
         };
         (numbers <= NUMBERS_MAX).then_some(keys)
     }
@@ -100,6 +107,8 @@ impl BuildKeys {
                 if word.load(Ordering::Relaxed) & bit == 0 {
                     word.fetch_or(bit, Ordering::Relaxed);
                 }
+            } else {
+                self.has_outside[usize::from(key > self.base)].store(true, Ordering::Relaxed);
             }
         }
     }
@@ -129,41 +138,36 @@ impl BuildKeys {
         self.open.load(Ordering::Acquire) == 0 && !self.is_given_up()
     }
 
-    /// Rows whose key is there or out of bounds, NULLs as it happens; `None` while that is not known, or for a column of another type.
+    /// Rows whose key is there, and maybe NULLs and keys out of bounds; `None` while that is not known, or for a column of another type.
     pub(crate) fn rows(&self, column: &ArrayRef) -> Option<BooleanBuffer> {
         if !self.are_complete() {
             return None;
         }
-        let words = self.words.get().map(Vec::as_slice).unwrap_or_default();
-        Some(match Keys::of(column)? {
-            Keys::Small(keys) => self.among(words, keys),
-            Keys::Medium(keys) => self.among(words, keys),
-            Keys::Large(keys) => self.among(words, keys),
+        let values = Integers::of(column)?;
+        let Some(words) = self.words.get() else { return Some(BooleanBuffer::new_unset(column.len())) };
+        Some(match self.gapless.get_or_init(|| self.gapless_range(words)) {
+            Some((min, max)) => values.between(*min, *max),
+            None => values.among(self.base, words),
         })
     }
 
-    /// A byte for each row, then 64 of them as a word. Without a branch: a loop with some takes up to 1.6 times as long, by where it lies in
-    /// the program.
-    fn among<T: Copy + Into<i64>>(&self, words: &[AtomicU64], keys: &[T]) -> BooleanBuffer {
-        let base = self.base;
-        let Some(last) = words.len().checked_sub(1) else {
-            return BooleanBuffer::collect_bool(keys.len(), |row| place(keys[row].into(), base) >= self.numbers);
+    fn gapless_range(&self, words: &[AtomicU64]) -> Option<(i128, i128)> {
+        // The first bit from `start` on that is set, or unset if `flip` has all bits.
+        let next = |start: usize, flip: u64| {
+            let mut words = words.iter().enumerate().skip(start / 64);
+            let found = words.find_map(|(at, word)| {
+                let word = (word.load(Ordering::Relaxed) ^ flip) & (u64::MAX << start.saturating_sub(at * 64));
+                (word != 0).then(|| at * 64 + word.trailing_zeros() as usize)
+            });
+            found.unwrap_or(self.numbers)
         };
-        let word = |keys: &[T]| {
-            let mut found = [0; 64];
-            for (found, key) in found.iter_mut().zip(keys) {
-                let place = place((*key).into(), base);
-                *found = u8::from(words[(place / 64).min(last)].load(Ordering::Relaxed) & (1 << (place % 64)) != 0);
-            }
-            u64::from_ne_bytes(std::array::from_fn(|byte| as_bits(found.as_chunks().0[byte])))
-        };
-        BooleanBuffer::new(Buffer::from_vec(keys.chunks(64).map(word).collect()), 0, keys.len())
+        let start = next(0, 0);
+        let end = next(start, u64::MAX);
+        let [below, above] = self.has_outside.each_ref().map(|has| has.load(Ordering::Relaxed));
+        let min = if below { (start == 0).then_some(i128::MIN)? } else { i128::from(self.base) + start as i128 };
+        let max = if above { (end == self.numbers).then_some(i128::MAX)? } else { i128::from(self.base) + end as i128 - 1 };
+        (next(end, 0) == self.numbers).then_some((min, max))
     }
-}
-
-/// Bytes that are 0 or 1, the first in the lowest bit: the product has each once in its highest byte.
-fn as_bits(bytes: [u8; 8]) -> u8 {
-    (u64::from_le_bytes(bytes).wrapping_mul(0x0102_0408_1020_4080) >> 56) as u8
 }
 
 /// The number of a key's bit; beyond all for one below the base.
@@ -207,11 +211,10 @@ mod tests {
                 keys.end_of_part();
             }
             let found: Vec<bool> = keys.rows(&column).unwrap().iter().collect();
-            let expected = asked.iter().map(|key| {
+            for (key, is_found) in asked.iter().zip(found) {
                 let is_key = parts.iter().flatten().any(|other| *other == Some(*key));
-                is_key || !(min..=min + width).contains(&i64::from(*key))
-            });
-            prop_assert_eq!(found, expected.collect::<Vec<_>>());
+                prop_assert!(is_found == is_key || is_found && !(min..=min + width).contains(&i64::from(*key)), "{key}");
+            }
         }
     }
 
@@ -220,7 +223,7 @@ mod tests {
         let keys = BuildKeys::between(1, 100, 1).unwrap();
         keys.end_of_part();
         assert!(keys.rows(&(Arc::new(StringArray::from(vec!["1"])) as ArrayRef)).is_none());
-        assert_eq!(keys.rows(&ints(&[Some(1), Some(101)])).unwrap().iter().collect::<Vec<_>>(), [false, true]);
+        assert_eq!(keys.rows(&ints(&[Some(1), Some(101)])).unwrap().iter().collect::<Vec<_>>(), [false, false]);
         keys.give_up();
         assert!(keys.rows(&ints(&[Some(1)])).is_none());
     }

@@ -42,7 +42,7 @@ mod mask;
 
 mod tabulate;
 
-mod dictionary_filter;
+mod packed_test;
 
 mod morsel;
 
@@ -59,4 +59,4 @@ mod like;
 mod equal_texts;
 
 mod scan;
-pub use scan::{FirstRows, Scan, undeleted_rows};
+pub use scan::{FirstRows, Output, Scan, undeleted_rows};

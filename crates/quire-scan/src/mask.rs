@@ -1,21 +1,25 @@
 //! Evaluating predicates to a selection of rows.
 
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use arrow::array::{Array, ArrayRef, BooleanArray};
-use arrow::buffer::{BooleanBuffer, Buffer};
-use arrow::compute::filter_record_batch;
+use arrow::array::{Array, ArrayRef, BooleanBufferBuilder, UInt32Array};
+use arrow::buffer::BooleanBuffer;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion_common::cast::as_boolean_array;
-use datafusion_physical_expr_common::physical_expr::is_volatile;
 use quire_segment::unpack;
+use quire_vector::gather;
 
-use crate::dictionary_filter::Verdicts;
-use crate::tabulate::Tabulated;
+use crate::tabulate::{Current, Tabulated};
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
 
-/// Below this share of rows left, the next predicate is evaluated on the survivors only.
-const COMPACT_BELOW: f64 = 0.25;
+/// The costs of a row, in bytes that a vector comparison reads in the same time: to gather one of its columns, to look it up in a join's
+/// keys, and at least to unpack it for DataFusion.
+const GATHER_COST: usize = 48;
+const KEYS_COST: usize = 14;
+const UNPACKED_COST: usize = 32;
 
 /// Rows after which a predicate is judged.
 const JUDGED_AFTER: usize = 65_536;
@@ -48,16 +52,14 @@ impl Tally {
         self.kept.fetch_add(kept, Ordering::Relaxed);
     }
 
-    /// What the predicate says of the entries of a page's dictionary; `None` when it has to be asked row by row.
-    pub(crate) fn verdicts(&self, predicate: &Predicate, column: impl Fn(usize) -> Option<ArrayRef>) -> Option<Verdicts> {
-        if predicate.columns.len() != 1 || self.is_useless(predicate) || is_volatile(&predicate.expr) || predicate.calls_user_function {
-            return None;
-        }
-        Verdicts::of(predicate, &column(predicate.columns[0])?)
+    /// The share of rows that it has left out; a half before it has seen any.
+    fn dropped_share(&self) -> f64 {
+        let seen = self.seen();
+        (seen.saturating_sub(self.kept.load(Ordering::Relaxed)) + 1) as f64 / (seen + 2) as f64
     }
 
     /// Begins again when the predicate is another than before. To be called now and then.
-    pub(crate) fn look(&self, predicate: &Predicate) {
+    fn look(&self, predicate: &Predicate) {
         if predicate.is_optional() {
             let generation = predicate.generation();
             if self.generation.swap(generation, Ordering::Relaxed) != generation {
@@ -68,82 +70,158 @@ impl Tally {
     }
 }
 
-/// The rows of a slice that satisfy every predicate, but for those that are not worth it; `None` when all do. `column` gives a table column's
-/// slice, packed; `verdicts` are what predicates say of a dictionary's entries. A predicate may fail on rows that are left out by others.
+/// The rows that are left of a range.
+#[derive(Default)]
+pub(crate) struct Survivors {
+    pub(crate) range: Range<usize>,
+    count: usize,
+    form: Form,
+}
+
+/// Rows are counted from the start of the range.
+#[derive(Default)]
+enum Form {
+    #[default]
+    All,
+    Mask(BooleanBuffer),
+    Positions(UInt32Array),
+}
+
+impl Survivors {
+    pub(crate) fn all(range: Range<usize>) -> Survivors {
+        Survivors { count: range.len(), range, form: Form::All }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Their positions from the start of the range; `None` if all rows are left.
+    pub(crate) fn positions(&mut self) -> Option<UInt32Array> {
+        if let Form::Mask(mask) = &self.form {
+            self.form = Form::Positions(quire_vector::positions(mask));
+        }
+        if let Form::Positions(positions) = &self.form { Some(positions.clone()) } else { None }
+    }
+
+    /// `passed` has a bit for each of the positions, or before there are such, for each row of the range.
+    fn keep(&mut self, passed: BooleanBuffer) {
+        let mask = match &self.form {
+            Form::All => passed,
+            Form::Mask(mask) => mask & &passed,
+            Form::Positions(positions) => {
+                let positions: &[u32] = positions.values();
+                let kept: UInt32Array = quire_vector::positions(&passed).unary(|at| positions[at as usize]);
+                (self.count, self.form) = (kept.len(), Form::Positions(kept));
+                return;
+            }
+        };
+        self.count = quire_vector::count(&mask);
+        self.form = if self.count == self.range.len() { Form::All } else { Form::Mask(mask) };
+    }
+}
+
+/// A predicate with its packed columns.
+struct Step<'a> {
+    ordinal: usize,
+    predicate: &'a Predicate,
+    tally: &'a Tally,
+    current: Arc<Current>,
+    columns: Vec<ArrayRef>,
+    cost: usize,
+    /// The cost of each row that it leaves out.
+    rank: f64,
+}
+
+/// The rows of a range that are not deleted and satisfy every predicate, but for optional predicates that are not worth their cost. A
+/// predicate may fail on rows that other predicates leave out.
 pub(crate) fn select(
     conditions: &[(&Predicate, &Tally)],
-    verdicts: &[Option<Verdicts>],
-    rows: usize,
-    mut selected: Option<BooleanBuffer>,
+    range: Range<usize>,
+    undeleted: Option<BooleanBuffer>,
+    pages: &HashMap<usize, ArrayRef>,
     spec: &ScanSpec,
     counters: &ScanCounters,
-    column: impl Fn(usize) -> ArrayRef,
-) -> Result<Option<BooleanBuffer>, ScanError> {
-    let mut failed = Vec::new();
-    for (&(predicate, tally), verdicts) in conditions.iter().zip(verdicts) {
-        let left = selected.as_ref().map_or(rows, BooleanBuffer::count_set_bits);
-        if left == 0 {
-            break;
-        }
+) -> Result<Survivors, ScanError> {
+    let mut steps = Vec::with_capacity(conditions.len());
+    for (ordinal, &(predicate, tally)) in conditions.iter().enumerate() {
+        tally.look(predicate);
         if tally.is_useless(predicate) {
             continue;
         }
-        let passed = match verdicts {
-            Some(verdicts) => verdicts.rows(&column(predicate.columns[0])),
-            None => {
-                let among = selected.as_ref().filter(|_| predicate.calls_user_function || (left as f64) < rows as f64 * COMPACT_BELOW);
-                match passed(predicate, tally, rows, among, spec, counters, &column) {
-                    Ok(passed) => passed,
-                    Err(_) => {
-                        failed.push((predicate, tally));
-                        continue;
-                    }
-                }
-            }
-        };
-        selected = Some(selected.map_or(passed.clone(), |mask| &mask & &passed));
-        tally.note(left, selected.as_ref().map_or(rows, BooleanBuffer::count_set_bits));
+        let columns: Vec<ArrayRef> = predicate.columns.iter().map(|column| rows_of(&pages[column], &range)).collect();
+        let current = tally.tabulated.current(predicate, spec)?;
+        let packed = if predicate.has_keys() { Some(KEYS_COST) } else { current.packed.as_ref().and_then(|test| test.cost(&columns)) };
+        let cost = packed.unwrap_or(UNPACKED_COST + predicate.cost() as usize);
+        let rank = if predicate.calls_user_function { f64::INFINITY } else { cost as f64 / tally.dropped_share() };
+        steps.push(Step { ordinal, predicate, tally, current, columns, cost, rank });
+    }
+    // Which parts of documents are computed depends on a fixed order.
+    if spec.parts.is_empty() {
+        steps.sort_by(|one, other| one.rank.total_cmp(&other.rank));
+    }
+    let (mut survivors, mut failed) = (Survivors::all(range), vec![]);
+    undeleted.into_iter().for_each(|mask| survivors.keep(mask));
+    for step in &steps {
+        if step.predicate.calls_user_function && !failed.is_empty() {
+            failed.push(step);
+            continue;
+        }
+        let before = survivors.count;
+        let are_few = before * (step.cost + GATHER_COST * step.columns.len()) < survivors.range.len() * step.cost;
+        match step.apply(&mut survivors, are_few || step.predicate.calls_user_function, spec, counters) {
+            Ok(()) => step.tally.note(before, survivors.count),
+            Err(_) => failed.push(step),
+        }
     }
     // A row that is deleted, or that another predicate leaves out, is no reason to fail: now only those are asked about that are left.
-    for (predicate, tally) in failed {
-        if selected.as_ref().is_some_and(|mask| mask.count_set_bits() == 0) {
-            break;
-        }
-        let passed = passed(predicate, tally, rows, selected.as_ref(), spec, counters, &column)?;
-        selected = Some(selected.map_or(passed.clone(), |mask| &mask & &passed));
-    }
-    Ok(selected.filter(|mask| mask.count_set_bits() < rows))
+    failed.sort_by_key(|step| step.ordinal);
+    failed.into_iter().try_for_each(|step| step.apply(&mut survivors, true, spec, counters))?;
+    Ok(survivors)
 }
 
-/// The rows of a slice that satisfy a predicate; of those in `among`, if it is given, and no others are looked at.
-fn passed(
-    predicate: &Predicate,
-    tally: &Tally,
-    rows: usize,
-    among: Option<&BooleanBuffer>,
-    spec: &ScanSpec,
-    counters: &ScanCounters,
-    column: &impl Fn(usize) -> ArrayRef,
-) -> Result<BooleanBuffer, ScanError> {
-    let columns = predicate.columns.iter().zip(predicate.schema.fields()).map(|(&c, field)| unpack(&column(c), field.data_type()));
-    let columns = columns.collect::<Result<Vec<_>, _>>()?;
-    let options = RecordBatchOptions::new().with_row_count(Some(rows));
-    let all = RecordBatch::try_new_with_options(predicate.schema.clone(), columns, &options)?;
-    let batch = match among {
-        Some(mask) => filter_record_batch(&all, &BooleanArray::new(mask.clone(), None))?,
-        None => all,
-    };
-    let passed = match predicate.rows_by_keys(&batch) {
-        Some(rows) => {
-            ScanCounters::add(&counters.rows_by_keys, rows.len());
-            rows
+/// A slice would count its NULLs even if it had all rows.
+pub(crate) fn rows_of(column: &ArrayRef, range: &Range<usize>) -> ArrayRef {
+    if range.len() == column.len() { column.clone() } else { column.slice(range.start, range.len()) }
+}
+
+impl Step<'_> {
+    /// With `gathers`, the predicate sees no other rows than the survivors.
+    fn apply(&self, survivors: &mut Survivors, gathers: bool, spec: &ScanSpec, counters: &ScanCounters) -> Result<(), ScanError> {
+        if survivors.count == 0 {
+            return Ok(());
         }
-        None => tally.tabulated.current(predicate, spec)?.evaluate(predicate, &batch, counters)?,
-    };
-    Ok(match among {
-        Some(mask) => scatter(mask, &passed),
-        None => passed,
-    })
+        let positions = if gathers || matches!(survivors.form, Form::Positions(_)) { survivors.positions() } else { None };
+        let passed = match positions {
+            Some(positions) => {
+                let columns = self.columns.iter().map(|column| gather(column, &positions)).collect::<Result<Vec<_>, _>>()?;
+                self.passed(&columns, positions.len(), spec, counters)?
+            }
+            None => self.passed(&self.columns, survivors.range.len(), spec, counters)?,
+        };
+        survivors.keep(passed);
+        Ok(())
+    }
+
+    fn passed(&self, columns: &[ArrayRef], rows: usize, spec: &ScanSpec, counters: &ScanCounters) -> Result<BooleanBuffer, ScanError> {
+        if let Some(passed) = self.predicate.rows_by_keys(columns) {
+            ScanCounters::add(&counters.rows_by_keys, rows);
+            return Ok(passed);
+        }
+        if let Some(passed) = self.current.packed.as_ref().and_then(|test| test.cost(columns).and_then(|_| test.rows(columns, rows))) {
+            return Ok(passed);
+        }
+        // A batch at a time, so that unpacked values and intermediate results stay in the cache of the core.
+        let (schema, mut passed) = (&self.predicate.schema, BooleanBufferBuilder::new(rows));
+        for start in (0..rows).step_by(spec.batch_rows) {
+            let range = start..rows.min(start + spec.batch_rows);
+            let columns = columns.iter().zip(schema.fields()).map(|(column, field)| unpack(&rows_of(column, &range), field.data_type()));
+            let options = RecordBatchOptions::new().with_row_count(Some(range.len()));
+            let batch = RecordBatch::try_new_with_options(schema.clone(), columns.collect::<Result<_, _>>()?, &options)?;
+            passed.append_buffer(&self.current.evaluate(self.predicate, &batch, counters)?);
+        }
+        Ok(passed.finish())
+    }
 }
 
 /// True where a predicate's result is true; NULL counts as false.
@@ -153,40 +231,4 @@ pub(crate) fn truth(result: ArrayRef) -> Result<BooleanBuffer, ScanError> {
         Some(nulls) => result.values() & nulls.inner(),
         None => result.values().clone(),
     })
-}
-
-/// Spreads `passed` (a bit for each set bit of `mask`) back over the positions of `mask`.
-fn scatter(mask: &BooleanBuffer, passed: &BooleanBuffer) -> BooleanBuffer {
-    let mut passed = passed.iter();
-    // Without a branch on what has passed: that cannot be foreseen.
-    let spread = |mut left: u64| {
-        let mut word = 0;
-        while left != 0 {
-            let lowest = left & left.wrapping_neg();
-            word |= lowest * u64::from(passed.next().unwrap_or(false));
-            left ^= lowest;
-        }
-        word.to_le()
-    };
-    BooleanBuffer::new(Buffer::from_vec(mask.bit_chunks().iter_padded().map(spread).collect()), 0, mask.len())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::scatter;
-    use arrow::buffer::BooleanBuffer;
-
-    #[test]
-    fn scatter_puts_bits_back_where_they_came_from() {
-        let mask = BooleanBuffer::from_iter([false, true, true, false, true]);
-        let passed = BooleanBuffer::from_iter([true, false, true]);
-        let expected = BooleanBuffer::from_iter([false, true, false, false, true]);
-        assert_eq!(scatter(&mask, &passed), expected);
-        for (offset, length) in [(0, 0), (0, 64), (3, 128), (5, 200)] {
-            let mask = BooleanBuffer::collect_bool(offset + length, |row| row % 3 != 0).slice(offset, length);
-            let passed = BooleanBuffer::collect_bool(1 + mask.count_set_bits(), |i| i % 2 == 1).slice(1, mask.count_set_bits());
-            let spread = scatter(&mask, &passed);
-            assert!(spread.len() == length && spread.set_indices().eq(mask.set_indices().step_by(2)), "{offset}, {length}");
-        }
-    }
 }

@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt32Array};
 use arrow::buffer::BooleanBuffer;
-use arrow::compute::{BatchCoalescer, FilterBuilder, take};
+use arrow::compute::{BatchCoalescer, take};
 use arrow::datatypes::{Int64Type, SchemaRef};
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use arrow::record_batch::RecordBatch;
 use datafusion_common::ScalarValue;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::utils::conjunction;
@@ -17,12 +17,10 @@ use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use futures::future::try_join_all;
 use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
-use quire_segment::unpack;
 use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentId, SegmentMeta};
 
-use crate::dictionary_filter::Verdicts;
 use crate::key_ranges::Taken;
-use crate::mask::{Tally, select};
+use crate::mask::{Survivors, Tally, select};
 use crate::morsel::{Morsel, Part, implicit_first, may_have_deletes};
 use crate::prune::Pruning;
 use crate::seek::Seek;
@@ -34,6 +32,7 @@ mod by_key;
 mod documents;
 mod first_rows;
 mod member_bounds;
+mod output;
 mod prefetch;
 mod pushdown;
 #[cfg(test)]
@@ -43,15 +42,14 @@ mod unordered_rows;
 use documents::ByParts;
 pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
+pub use output::Output;
+use output::Pending;
 use prefetch::Ahead;
 use pushdown::Pushed;
 use unordered_rows::Strays;
 
 /// Strays that a stream keeps when a range ends, at most, to give them with the next one's rows.
 const STRAYS_KEPT: usize = 1 << 16;
-
-/// Of a slice with one survivor in more rows than this, the survivors are taken first and unpacked then.
-const UNPACK_ALL_ABOVE: usize = 4;
 
 /// A scan under way, shared by its partitions.
 pub struct Scan {
@@ -190,9 +188,8 @@ impl Scan {
     }
 
     /// One partition's batches. Every morsel is given to exactly one of the streams made from a scan, and so is every range of the key.
-    pub fn partition(self: &Arc<Self>) -> impl Stream<Item = Result<RecordBatch, ScanError>> + Send + use<> {
-        let coalescer =
-            BatchCoalescer::new(self.output.clone(), self.spec.batch_rows).with_biggest_coalesce_batch_size(Some(self.spec.batch_rows / 2));
+    pub fn partition(self: &Arc<Self>, output: Output) -> impl Stream<Item = Result<RecordBatch, ScanError>> + Send + use<> {
+        let coalescer = BatchCoalescer::new(self.output.clone(), self.spec.batch_rows);
         self.readers.fetch_add(1, Ordering::Relaxed);
         self.streams.fetch_add(1, Ordering::Relaxed);
         let key = self.spec.ordered_by();
@@ -201,6 +198,8 @@ impl Scan {
             taken: Taken::default(),
             strays: key.map(|key| Strays::new(key, RecordBatch::new_empty(self.output.clone()))),
             at_strays: false,
+            output,
+            pending: VecDeque::new(),
             coalescer,
             ready: VecDeque::new(),
             done: false,
@@ -369,6 +368,8 @@ struct Reader {
     strays: Option<Strays>,
     /// Whether the rows that are read are strays.
     at_strays: bool,
+    output: Output,
+    pending: VecDeque<Pending>,
     coalescer: BatchCoalescer,
     /// Batches to be given. Those without columns (`count(*)`) come here at once: a coalescer cannot hold them.
     ready: VecDeque<RecordBatch>,
@@ -390,6 +391,10 @@ impl Reader {
             }
             if self.done {
                 return Ok(None);
+            }
+            if let Some(pending) = self.pending.pop_front() {
+                self.give_batch(pending)?;
+                continue;
             }
             if self.taken.is_empty() {
                 self.taken = self.scan.take();
@@ -419,12 +424,18 @@ impl Reader {
     /// Makes batches that are full ready.
     fn collect(&mut self) -> Result<(), ScanError> {
         while let Some(batch) = self.coalescer.next_completed_batch() {
-            match &mut self.strays {
-                None => self.ready.push_back(batch),
-                Some(strays) => {
-                    let batch = strays.merged_with(&batch, None)?;
-                    self.make_ready(&batch);
-                }
+            self.merge(batch)?;
+        }
+        Ok(())
+    }
+
+    /// Makes a batch ready, with the strays that belong among its rows.
+    fn merge(&mut self, batch: RecordBatch) -> Result<(), ScanError> {
+        match self.strays.as_mut().filter(|strays| strays.len() > 0) {
+            None => self.ready.push_back(batch),
+            Some(strays) => {
+                let batch = strays.merged_with(&batch)?;
+                self.make_ready(&batch);
             }
         }
         Ok(())
@@ -495,8 +506,8 @@ impl Reader {
         if scan.row_ids_filter {
             columns.insert(scan.spec.table.columns.len(), scan.all_ids(segment, row_group, first_row).await?);
         }
-        let slices = self.select_slices(wanted, undeleted, &columns)?;
-        let left: usize = slices.iter().map(Slice::survivors).sum();
+        let mut survivors = self.select(wanted, undeleted, &columns)?;
+        let left = survivors.count();
         ScanCounters::add(&scan.counters.rows_scanned, looked_at);
         ScanCounters::add(&scan.counters.rows_filtered, looked_at - left);
         scan.counters.touched(scan.filter_columns.iter().filter_map(|index| columns.get(index)), looked_at, rows);
@@ -507,7 +518,7 @@ impl Reader {
         }
         scan.survived_row_groups.fetch_add(1, Ordering::Relaxed);
         if scan.pushed.is_some()
-            && let Some(found) = Box::pin(scan.late_rows(segment, row_group, &slices)).await
+            && let Some(found) = Box::pin(scan.late_rows(segment, row_group, &mut survivors)).await
         {
             return Box::pin(self.give_late((segment, row_group, first_row), found, &mut columns)).await;
         }
@@ -516,37 +527,18 @@ impl Reader {
         if scan.row_ids && !scan.row_ids_filter {
             columns.insert(scan.spec.table.columns.len(), scan.all_ids(segment, row_group, first_row).await?);
         }
-        for slice in slices.into_iter().filter(|s| s.survivors() > 0) {
-            self.give(slice, &columns)?;
-        }
+        self.give(survivors, columns);
         Ok(())
     }
 
-    /// Evaluates the predicates slice by slice, so that intermediate results stay in the cache of the core. The mask is of just these rows.
-    fn select_slices(
+    /// Evaluates the predicates. The mask is of just these rows.
+    fn select(
         &self,
         rows: Range<usize>,
         undeleted: Option<BooleanBuffer>,
         columns: &HashMap<usize, ArrayRef>,
-    ) -> Result<Vec<Slice>, ScanError> {
-        let (step, begin, end) = (self.scan.spec.batch_rows, rows.start, rows.end);
-        let conditions = self.scan.conditions(columns);
-        let verdicts: Vec<Option<Verdicts>> = conditions
-            .iter()
-            .map(|(predicate, tally)| {
-                tally.look(predicate);
-                tally.verdicts(predicate, |c| columns.get(&c).cloned())
-            })
-            .collect();
-        let mut slices = Vec::with_capacity(rows.len().div_ceil(step));
-        for offset in rows.step_by(step) {
-            let length = step.min(end - offset);
-            let start = undeleted.as_ref().map(|mask| mask.slice(offset - begin, length));
-            let Scan { spec, counters, .. } = self.scan.as_ref();
-            let mask = select(&conditions, &verdicts, length, start, spec, counters, |c| columns[&c].slice(offset, length))?;
-            slices.push(Slice { offset, length, mask });
-        }
-        Ok(slices)
+    ) -> Result<Survivors, ScanError> {
+        select(&self.scan.conditions(columns), rows, undeleted, columns, &self.scan.spec, &self.scan.counters)
     }
 
     /// Rows that are in no segment: all of a batch, or those at some positions.
@@ -570,78 +562,15 @@ impl Reader {
             None => scan.deleted.absent(first, rows),
             Some(at) => Some(BooleanBuffer::collect_bool(rows, |row| !scan.deleted.contains(id(&at.value(row))))),
         };
-        let slices = self.select_slices(0..rows, undeleted, &columns)?;
-        let left: usize = slices.iter().map(Slice::survivors).sum();
+        let survivors = self.select(0..rows, undeleted, &columns)?;
+        let left = survivors.count();
         let counters = &scan.counters;
         ScanCounters::add(&counters.rows_scanned, rows);
         ScanCounters::add(&counters.rows_delta, rows);
         counters.touched(scan.filter_columns.iter().filter_map(|index| columns.get(index)), rows, rows);
         counters.touched(scan.payload_columns.iter().filter_map(|index| columns.get(index)), left, rows);
         ScanCounters::add(&counters.rows_filtered, rows - left);
-        for slice in slices.into_iter().filter(|s| s.survivors() > 0) {
-            self.give(slice, &columns)?;
-        }
+        self.give(survivors, columns);
         Ok(())
-    }
-
-    /// Puts a slice's surviving rows into the output: without copying when all survive.
-    fn give(&mut self, slice: Slice, columns: &HashMap<usize, ArrayRef>) -> Result<(), ScanError> {
-        if self.scan.spec.projection.is_empty() {
-            let options = RecordBatchOptions::new().with_row_count(Some(slice.survivors()));
-            self.ready.push_back(RecordBatch::try_new_with_options(self.scan.output.clone(), vec![], &options)?);
-            return Ok(());
-        }
-        let survivors = slice.survivors();
-        let mask = slice.mask.map(|mask| BooleanArray::new(mask, None));
-        // Of few rows only these are unpacked. And what is computed now may fail on others.
-        let is_computed = self.scan.spec.projection.iter().any(|index| !columns.contains_key(index));
-        let is_early = is_computed || survivors * UNPACK_ALL_ABOVE < slice.length;
-        let early = mask.as_ref().filter(|_| is_early).map(|mask| FilterBuilder::new(mask).build());
-        let stored = |index: usize| {
-            let stored = columns[&index].slice(slice.offset, slice.length);
-            early.as_ref().map_or(Ok(stored.clone()), |filter| filter.filter(&stored))
-        };
-        let columns = self.scan.spec.projection.iter().zip(self.scan.output.fields()).map(|(&index, field)| {
-            match self.scan.spec.part(index).filter(|_| !columns.contains_key(&index)) {
-                Some(part) => part.values(&stored(part.column)?),
-                None => Ok(unpack(&stored(index)?, field.data_type())?),
-            }
-        });
-        let columns = columns.collect::<Result<Vec<_>, ScanError>>()?;
-        let rows = if early.is_some() { survivors } else { slice.length };
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        let batch = RecordBatch::try_new_with_options(self.scan.output.clone(), columns, &options)?;
-        let mask = mask.filter(|_| early.is_none());
-        if let Some(strays) = self.strays.as_mut().filter(|_| self.at_strays) {
-            return strays.push(batch, mask.as_ref());
-        }
-        let is_merged = self.strays.as_ref().is_some_and(|strays| strays.len() > 0) && early.is_none();
-        match mask {
-            // Of many rows each is copied once: what has come before is given first.
-            mask if is_merged => {
-                self.coalescer.finish_buffered_batch()?;
-                self.collect()?;
-                if let Some(strays) = &mut self.strays {
-                    let batch = strays.merged_with(&batch, mask.as_ref())?;
-                    self.make_ready(&batch);
-                }
-            }
-            None => self.coalescer.push_batch(batch)?,
-            Some(mask) => self.coalescer.push_batch_with_filter(batch, &mask)?,
-        }
-        Ok(())
-    }
-}
-
-/// Some rows of a morsel, and which of them survive (`None`: all).
-struct Slice {
-    offset: usize,
-    length: usize,
-    mask: Option<BooleanBuffer>,
-}
-
-impl Slice {
-    fn survivors(&self) -> usize {
-        self.mask.as_ref().map_or(self.length, BooleanBuffer::count_set_bits)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use arrow::array::{Array, new_null_array};
+use arrow::array::{Array, ArrayRef, new_null_array};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
@@ -157,9 +157,14 @@ impl Predicate {
         Predicate { expr, columns, schema, ..self.clone() }
     }
 
+    /// Whether the keys of a join are known, and answer in its place.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.keys.as_ref().is_some_and(|keys| keys.are_complete())
+    }
+
     /// The rows that keys leave, when they are known.
-    pub(crate) fn rows_by_keys(&self, batch: &RecordBatch) -> Option<BooleanBuffer> {
-        let column = batch.columns().first()?;
+    pub(crate) fn rows_by_keys(&self, columns: &[ArrayRef]) -> Option<BooleanBuffer> {
+        let column = columns.first()?;
         let rows = self.keys.as_ref()?.rows(column)?;
         let Some(nulls) = column.nulls().filter(|nulls| nulls.null_count() > 0) else { return Some(rows) };
         // A filter that fails is asked instead, and says so.
@@ -176,8 +181,7 @@ impl Predicate {
 
     /// Another when it becomes another.
     pub(crate) fn generation(&self) -> u64 {
-        let complete = self.keys.as_ref().is_some_and(|keys| keys.are_complete());
-        snapshot_generation(&self.expr) * 2 + u64::from(complete)
+        snapshot_generation(&self.expr) * 2 + u64::from(self.has_keys())
     }
 
     /// Whether rows may be given that do not satisfy it.

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::branches::any_branch;
 use crate::mask::truth;
+use crate::packed_test::PackedTest;
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec, equal_texts};
 
 /// Numbers whose answers are worked out at once.
@@ -45,6 +46,7 @@ pub(crate) struct Current {
     expr: Arc<dyn PhysicalExpr>,
     costly: bool,
     table: Option<Table>,
+    pub(crate) packed: Option<PackedTest>,
 }
 
 /// Answers for the numbers from `base` on.
@@ -68,7 +70,8 @@ impl Tabulated {
         let expr = if predicate.is_optional() { at_present(predicate)? } else { predicate.expr.clone() };
         let costly = spec.tabulated && !predicate.calls_user_function && is_of_a_number(predicate) && is_costly(&expr)?;
         let table = if costly { Table::over(predicate, spec) } else { None };
-        let current = Arc::new(Current { generation, expr, costly, table });
+        let packed = if predicate.calls_user_function || is_volatile(&expr) { None } else { PackedTest::of(&expr, &predicate.schema) };
+        let current = Arc::new(Current { generation, expr, costly, table, packed });
         *held = Some(current.clone());
         Ok(current)
     }

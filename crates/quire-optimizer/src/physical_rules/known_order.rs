@@ -226,7 +226,7 @@ fn moved_keys<'a>(
 type Functions = [Arc<dyn WindowExpr>];
 
 /// A window's functions and its input.
-fn window_of(node: &Arc<dyn ExecutionPlan>) -> Option<(&Functions, &Arc<dyn ExecutionPlan>)> {
+pub(crate) fn window_of(node: &Arc<dyn ExecutionPlan>) -> Option<(&Functions, &Arc<dyn ExecutionPlan>)> {
     let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(|window| (window.window_expr(), window.input()));
     bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(|window| (window.window_expr(), window.input())))
 }
@@ -249,7 +249,7 @@ fn is_sliding(function: &Arc<dyn WindowExpr>) -> bool {
 }
 
 /// What is not to be known.
-#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Hidden {
     /// That columns are constant.
     Constants,
@@ -342,6 +342,10 @@ impl DisplayAs for LessKnownExec {
 
 impl LessKnownExec {
     fn over(&self, input: Arc<dyn ExecutionPlan>) -> Result<LessKnownExec> {
+        // New properties would have every operator above compute its own again.
+        if Arc::ptr_eq(input.properties(), self.input.properties()) {
+            return Ok(LessKnownExec { input, hidden: self.hidden, properties: self.properties.clone() });
+        }
         LessKnownExec::new(input, self.hidden)
     }
 }

@@ -6,6 +6,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr, StandardWindowExpr, WindowExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -17,9 +18,11 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowUDFExpr};
 
 use super::SameLeaf;
+use crate::physical_rules::known_order::{hidden_by, window_of};
 
 /// Whether both give the same rows. In doubt, no: an operator that is not known here is like no other.
 pub(super) fn same(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_leaf: &SameLeaf) -> bool {
@@ -43,10 +46,9 @@ pub(super) fn same(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_
 
 /// Whether a plan would give the same if it ran again: no `random()`, no `nextval()`.
 pub(super) fn repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    let volatile_aggregate = |aggregate: &AggregateExec| {
-        aggregate.aggr_expr().iter().any(|function| matches!(function.fun().signature().volatility, Volatility::Volatile))
-    };
-    !plan.downcast_ref::<AggregateExec>().is_some_and(volatile_aggregate)
+    let of_groups = plan.downcast_ref::<AggregateExec>().into_iter().flat_map(AggregateExec::aggr_expr).map(|function| &**function);
+    let of_windows = window_of(plan).into_iter().flat_map(|(functions, _)| functions).filter_map(window_aggregate);
+    !of_groups.chain(of_windows).any(|function| function.fun().signature().volatility == Volatility::Volatile)
         && expressions(plan).is_some_and(|expressions| !expressions.iter().any(is_volatile))
         && plan.children().into_iter().all(repeatable)
 }
@@ -108,7 +110,43 @@ fn same_operator(a: &dyn ExecutionPlan, b: &dyn ExecutionPlan) -> bool {
     if let Some((a, b)) = both::<LocalLimitExec>(a, b) {
         return a.fetch() == b.fetch();
     }
-    both::<CoalescePartitionsExec>(a, b).is_some() || both::<CrossJoinExec>(a, b).is_some() || both::<UnionExec>(a, b).is_some()
+    if let Some((a, b)) = both::<BoundedWindowAggExec>(a, b) {
+        return a.input_order_mode == b.input_order_mode && same_windows(a.window_expr(), b.window_expr());
+    }
+    if let Some((a, b)) = both::<WindowAggExec>(a, b) {
+        return same_windows(a.window_expr(), b.window_expr());
+    }
+    if let Some(hidden) = hidden_by(a) {
+        return hidden_by(b) == Some(hidden);
+    }
+    both::<CoalescePartitionsExec>(a, b).is_some()
+        || both::<CrossJoinExec>(a, b).is_some()
+        || both::<UnionExec>(a, b).is_some()
+        || both::<InterleaveExec>(a, b).is_some()
+}
+
+fn same_windows(a: &[Arc<dyn WindowExpr>], b: &[Arc<dyn WindowExpr>]) -> bool {
+    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_window(a, b))
+}
+
+fn same_window(a: &Arc<dyn WindowExpr>, b: &Arc<dyn WindowExpr>) -> bool {
+    // DataFusion shows FILTER, IGNORE NULLS and whether a function is reversed only in its debug output.
+    let is_unfiltered = |window: &Arc<dyn WindowExpr>| format!("{window:?}").ends_with("filter: None }");
+    let is_same_function = match (window_aggregate(a).zip(window_aggregate(b)), window_function(a).zip(window_function(b))) {
+        (Some((of_a, of_b)), _) => same_function(of_a, of_b) && is_unfiltered(a) && is_unfiltered(b),
+        (_, Some((a, b))) => a.fun() == b.fun() && a.args() == b.args() && format!("{a:?}") == format!("{b:?}"),
+        _ => false,
+    };
+    is_same_function && a.partition_by() == b.partition_by() && a.order_by() == b.order_by() && a.get_window_frame() == b.get_window_frame()
+}
+
+fn window_aggregate(window: &Arc<dyn WindowExpr>) -> Option<&AggregateFunctionExpr> {
+    let plain = window.as_any().downcast_ref::<PlainAggregateWindowExpr>().map(PlainAggregateWindowExpr::get_aggregate_expr);
+    plain.or_else(|| window.as_any().downcast_ref::<SlidingAggregateWindowExpr>().map(SlidingAggregateWindowExpr::get_aggregate_expr))
+}
+
+fn window_function(window: &Arc<dyn WindowExpr>) -> Option<&WindowUDFExpr> {
+    window.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr().as_any().downcast_ref()
 }
 
 fn same_function(a: &AggregateFunctionExpr, b: &AggregateFunctionExpr) -> bool {

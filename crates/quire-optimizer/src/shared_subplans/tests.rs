@@ -130,6 +130,22 @@ async fn parts_within_parts_run_once() {
 }
 
 #[tokio::test]
+async fn windows_are_shared_if_they_are_the_same() {
+    let running = "sum(v) OVER (PARTITION BY k ORDER BY v)";
+    let moving = "sum(v) OVER (PARTITION BY k ORDER BY v ROWS 1 PRECEDING)";
+    let previous = "lag(v, 1) OVER (PARTITION BY k ORDER BY v)";
+    for (a, b) in [(running, running), (moving, moving), (previous, previous), (running, moving)] {
+        let query = format!("SELECT (SELECT max(w) FROM (SELECT {a} AS w FROM t)), (SELECT sum(w) FROM (SELECT {b} AS w FROM t))");
+        let table = Counted::new(1, After::End);
+        let plan = context(&table, true).sql(&query).await.unwrap().create_physical_plan().await.unwrap();
+        let shown = displayable(plan.as_ref()).indent(false).to_string();
+        let mut pairs = shown.lines().zip(shown.lines().skip(1));
+        assert_eq!(pairs.any(|(above, below)| above.contains("SharedExec") && below.contains("WindowAggExec")), a == b, "{shown}");
+        assert_eq!(answer(&query, &table, true).await.0, answer(&query, &table, false).await.0, "{query}");
+    }
+}
+
+#[tokio::test]
 async fn what_differs_is_not_shared() {
     reads("SELECT (SELECT sum(v) FROM t WHERE k = 1) AS a, (SELECT sum(v) FROM t WHERE k = 2) AS b", 2, 2).await;
     reads("SELECT (SELECT sum(v) FROM t) AS a, (SELECT max(v) FROM t) AS b", 2, 2).await;

@@ -9,6 +9,8 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{ColumnStatistics, Statistics};
 use datafusion::prelude::SessionContext;
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 
 use super::{Claims, register, session};
 use crate::OptimizerOptions;
@@ -146,4 +148,50 @@ fn a_small_outer_side_restricts_the_aggregates() {
             assert_eq!(plan.matches("SubqueryAlias: __quire_magic").count(), 1, "{query}\n{plan}");
         }
     });
+}
+
+/// Checks, on seeded rows, each query's answer and how often its plan has a word.
+fn check_reduced(queries: &[(&str, &str, usize)]) {
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..3 {
+        let tables = [rows(), rows(), rows()].new_tree(&mut runner).unwrap().current();
+        let (with, without) = sessions(&tables, [(50_000, (100, 100, 100)); 3]);
+        block_on(async {
+            for (query, word, times) in queries {
+                let plan = with.sql(query).await.unwrap().into_optimized_plan().unwrap().display_indent().to_string();
+                assert_eq!(plan.matches(*word).count(), *times, "{query}\n{plan}");
+                assert_eq!(answer(&with, query).await, answer(&without, query).await, "{query}");
+            }
+        });
+    }
+}
+
+#[test]
+fn joins_above_make_outer_joins_inner_ones() {
+    check_reduced(&[
+        ("select * from r left join s on ra = sa, t where sb = tb", "Left Join", 0),
+        ("select * from r full join s on ra = sa join t on rb < tb", "Left Join", 1),
+        ("select * from t left join (r left join s on ra = sa) on sb = tb", "Left Join", 1),
+        ("select * from r left join s on ra = sa left join t on sb = tb", "Left Join", 2),
+        ("select * from r left join s on ra = sa join t on sb = tb or rb = tb", "Left Join", 1),
+    ]);
+}
+
+#[test]
+fn joins_that_test_for_a_match_become_semi_and_anti_joins() {
+    check_reduced(&[
+        ("select rb from r left join s on ra = sa where sa is null", "Anti Join", 1),
+        ("select sb from r right join s on ra = sa and rb > sb where rb is null", "Anti Join", 1),
+        ("select rb from r left join s on ra = sa where sb is null", "Anti Join", 0),
+        ("select * from r where ra in (select sa from s, t where sb = tb and sc <> tc)", "Inner Join", 0),
+        ("select sa, count(*) from s, t where sb = tb group by sa", "Inner Join", 1),
+    ]);
+}
+
+#[test]
+fn a_constant_excludes_branches_of_a_union() {
+    check_reduced(&[
+        ("select x from (select 1 as k, ra as x from r union all select 2, sa from s) u where k = 2", "TableScan", 1),
+        ("select x from (select 1 as k, ra as x from r union all select 2, count(*) from s where false) u where k = 2", "Aggregate", 1),
+    ]);
 }

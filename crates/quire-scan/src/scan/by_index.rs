@@ -12,8 +12,9 @@ use datafusion_physical_expr_common::physical_expr::{snapshot_generation, snapsh
 use quire_segment::unpack;
 use quire_types::SegmentMeta;
 
-use super::{Reader, Scan, Slice};
+use super::{Reader, Scan};
 use crate::branches::any_branch;
+use crate::mask::Survivors;
 use crate::morsel::{implicit_first, may_have_deletes};
 use crate::seek::Seek;
 use crate::{Order, ScanCounters, ScanError};
@@ -132,13 +133,13 @@ pub(super) struct Chosen {
     positions: UInt32Array,
     /// Columns of just these rows.
     taken: HashMap<usize, ArrayRef>,
-    slices: Vec<Slice>,
+    survivors: Survivors,
 }
 
 impl Chosen {
     /// How many satisfy them.
     pub(super) fn left(&self) -> usize {
-        self.slices.iter().map(Slice::survivors).sum()
+        self.survivors.count()
     }
 }
 
@@ -158,7 +159,7 @@ impl Reader {
             0 => UInt32Array::from(positions),
             _ => scan.undeleted_at(segment, row_group, first_row, UInt32Array::from(positions)).await?,
         };
-        let mut slices = vec![];
+        let mut survivors = Survivors::default();
         if !positions.is_empty() {
             scan.read_columns(segment, row_group, &scan.filter_columns, columns).await?;
             for &index in &scan.filter_columns {
@@ -167,9 +168,9 @@ impl Reader {
             if scan.row_ids || scan.row_ids_filter {
                 taken.insert(scan.spec.table.columns.len(), scan.ids_at(segment, row_group, first_row, &positions).await?);
             }
-            slices = self.select_slices(0..positions.len(), None, &taken)?;
+            survivors = self.select(0..positions.len(), None, &taken)?;
         }
-        Ok(Chosen { found, positions, taken, slices })
+        Ok(Chosen { found, positions, taken, survivors })
     }
 
     /// Gives those that satisfy them. What is counted by row groups is counted with the first part of one.
@@ -183,7 +184,7 @@ impl Reader {
     ) -> Result<(), ScanError> {
         let scan = self.scan.clone();
         let left = chosen.left();
-        let Chosen { found, positions, mut taken, slices } = chosen;
+        let Chosen { found, positions, mut taken, survivors } = chosen;
         ScanCounters::add(&scan.counters.rows_by_index, found);
         ScanCounters::add(&scan.counters.rows_scanned, found);
         ScanCounters::add(&scan.counters.rows_filtered, found - left);
@@ -200,9 +201,7 @@ impl Reader {
         for &index in &scan.payload_columns {
             taken.insert(index, take(&columns[&index], &positions, None)?);
         }
-        for slice in slices.into_iter().filter(|s| s.survivors() > 0) {
-            self.give(slice, &taken)?;
-        }
+        self.give(survivors, taken);
         Ok(())
     }
 }

@@ -7,7 +7,8 @@ use arrow::array::{ArrayRef, Int64Array};
 use arrow::buffer::BooleanBuffer;
 use quire_types::{RowId, SegmentMeta};
 
-use super::{Reader, Scan, Slice};
+use super::{Reader, Scan};
+use crate::mask::Survivors;
 use crate::morsel::Part;
 use crate::{KeyRead, KeyReader, ScanCounters, ScanError};
 
@@ -54,15 +55,13 @@ impl Reader {
         let undeleted = BooleanBuffer::collect_bool(found, |row| !scan.deleted.contains(RowId(ids[row])));
         let mut columns: HashMap<usize, ArrayRef> = wanted.into_iter().zip(columns).collect();
         columns.insert(table.columns.len(), Arc::new(Int64Array::from_iter_values(ids.into_iter().map(|id| id as i64))));
-        let slices = if found == 0 { vec![] } else { self.select_slices(0..found, Some(undeleted), &columns)? };
-        let left: usize = slices.iter().map(Slice::survivors).sum();
+        let survivors = if found == 0 { Survivors::default() } else { self.select(0..found, Some(undeleted), &columns)? };
+        let left = survivors.count();
         ScanCounters::add(&counters.rows_by_index, found);
         ScanCounters::add(&counters.rows_scanned, found);
         ScanCounters::add(&counters.rows_filtered, found - left);
         ScanCounters::add(&counters.row_groups_filtered, usize::from(left == 0));
-        for slice in slices.into_iter().filter(|slice| slice.survivors() > 0) {
-            self.give(slice, &columns)?;
-        }
+        self.give(survivors, columns);
         Ok(())
     }
 }

@@ -4,6 +4,7 @@
 //! predicates itself in any case. A page that is wanted a second time is read whole, so that the caches fill.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,8 +17,9 @@ use parking_lot::Mutex;
 use quire_segment::is_selectable;
 use quire_types::{CONDITIONS_MAX, Condition, PageId, RowFilter, SegmentId, SegmentMeta, Selection, TopRows};
 
-use super::{Reader, Scan, Slice};
+use super::{Reader, Scan};
 use crate::conditions::condition_of;
+use crate::mask::Survivors;
 use crate::morsel::{Morsel, may_have_deletes};
 use crate::{Filtered, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
 
@@ -166,17 +168,18 @@ impl Scan {
     }
 
     /// Of the rows that the predicates have left, the columns that no predicate reads, if storage sends them.
-    pub(super) async fn late_rows(&self, segment: &SegmentMeta, row_group: usize, slices: &[Slice]) -> Option<Found> {
+    pub(super) async fn late_rows(&self, segment: &SegmentMeta, row_group: usize, survivors: &mut Survivors) -> Option<Found> {
         let columns = Some(self.late_columns(segment, row_group)).filter(|columns| !columns.is_empty())?;
-        if slices.iter().map(Slice::survivors).sum::<usize>() > self.rows_max(segment, row_group) {
+        if survivors.count() > self.rows_max(segment, row_group) {
             self.give_up_pushdown();
             return None;
         }
-        let positions = slices.iter().flat_map(|slice| {
-            let survives = |row: &usize| slice.mask.as_ref().is_none_or(|mask| mask.value(*row));
-            (0..slice.length).filter(survives).map(|row| (slice.offset + row) as u32)
-        });
-        self.ask(segment, row_group, columns, Selection::At(positions.collect())).await
+        let Range { start, end } = survivors.range;
+        let positions = match survivors.positions() {
+            Some(positions) => positions.values().iter().map(|row| start as u32 + row).collect(),
+            None => (start as u32..end as u32).collect(),
+        };
+        self.ask(segment, row_group, columns, Selection::At(positions)).await
     }
 
     /// Adds those of the `wanted` columns that found rows lack, and their ids. `pages` are those that have been read.
@@ -203,19 +206,20 @@ impl Scan {
 impl Reader {
     /// Gives those of the rows that storage has left which are not deleted and satisfy all predicates.
     pub(super) async fn give_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: Found) -> Result<(), ScanError> {
-        let (scan, mut slices) = (self.scan.clone(), vec![]);
+        let (scan, mut survivors) = (self.scan.clone(), Survivors::default());
         if !found.0.is_empty() {
             let wanted = [scan.filter_columns.as_slice(), &scan.payload_columns].concat();
             scan.complete(place, &mut found, &wanted, &mut HashMap::new()).await?;
             let ids = found.1.get(&scan.spec.table.columns.len());
             let undeleted = ids.map(|ids| scan.deleted.absent_of(ids.as_primitive::<Int64Type>().values()).collect());
-            slices = self.select_slices(0..found.0.len(), undeleted, &found.1)?;
+            survivors = self.select(0..found.0.len(), undeleted, &found.1)?;
         }
-        let (rows, left) = (place.0.row_groups[place.1].rows as usize, slices.iter().map(Slice::survivors).sum::<usize>());
+        let (rows, left) = (place.0.row_groups[place.1].rows as usize, survivors.count());
         ScanCounters::add(&scan.counters.rows_scanned, rows);
         ScanCounters::add(&scan.counters.rows_filtered, rows.saturating_sub(left));
         ScanCounters::add(&scan.counters.row_groups_filtered, usize::from(left == 0));
-        slices.into_iter().filter(|slice| slice.survivors() > 0).try_for_each(|slice| self.give(slice, &found.1))
+        self.give(survivors, found.1);
+        Ok(())
     }
 
     /// Gives the rows of [`Scan::late_rows`].
@@ -226,7 +230,7 @@ impl Reader {
         pages: &mut HashMap<usize, ArrayRef>,
     ) -> Result<(), ScanError> {
         self.scan.complete(place, &mut found, &self.scan.spec.projection, pages).await?;
-        let (rows, step) = (found.0.len(), self.scan.spec.batch_rows);
-        (0..rows).step_by(step).try_for_each(|offset| self.give(Slice { offset, length: step.min(rows - offset), mask: None }, &found.1))
+        self.give(Survivors::all(0..found.0.len()), found.1);
+        Ok(())
     }
 }

@@ -5,9 +5,9 @@
 
 use std::ops::Range;
 
-use arrow::array::{Array, ArrayData, ArrayRef, BooleanArray, MutableArrayData, UInt32Array, make_array};
+use arrow::array::{Array, ArrayData, ArrayRef, MutableArrayData, UInt32Array, make_array};
 use arrow::buffer::MutableBuffer;
-use arrow::compute::{concat_batches, filter_record_batch, take_record_batch};
+use arrow::compute::{concat_batches, take_record_batch};
 use arrow::error::ArrowError;
 use arrow::record_batch::RecordBatch;
 use quire_types::compact;
@@ -35,9 +35,8 @@ impl Strays {
     }
 
     /// Takes rows of a range that has not been given from.
-    pub(super) fn push(&mut self, rows: RecordBatch, mask: Option<&BooleanArray>) -> Result<(), ScanError> {
-        let rows = mask.map_or(Ok(rows.clone()), |mask| filter_record_batch(&rows, mask))?;
-        self.read.push(compact(&rows)?);
+    pub(super) fn push(&mut self, rows: &RecordBatch) -> Result<(), ScanError> {
+        self.read.push(compact(rows)?);
         Ok(())
     }
 
@@ -46,48 +45,40 @@ impl Strays {
         self.keys.len() - self.given + self.read.iter().map(RecordBatch::num_rows).sum::<usize>()
     }
 
-    /// The rows of a batch that are in the mask, in order, together with the strays whose keys are below the last one's.
-    pub(super) fn merged_with(&mut self, batch: &RecordBatch, mask: Option<&BooleanArray>) -> Result<RecordBatch, ScanError> {
+    /// The rows of a batch, in order, together with the strays whose keys are below the last one's.
+    pub(super) fn merged_with(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ScanError> {
         self.sort()?;
         let keys = Keys::known(batch.column(self.key))?.widened();
-        let last = match mask {
-            Some(mask) => mask.values().set_slices().last().map(|(_, below)| below),
-            None => Some(keys.len()),
-        };
-        let last = last.and_then(|below| below.checked_sub(1)).map(|row| keys[row]);
+        let last = keys.last().copied();
         let end = last.map_or(self.given, |last| self.given + self.keys[self.given..].partition_point(|key| *key < last));
         if end == self.given {
-            return Ok(mask.map_or(Ok(batch.clone()), |mask| filter_record_batch(batch, mask))?);
+            return Ok(batch.clone());
         }
-        let runs = match mask {
-            Some(mask) => self.runs(&keys, mask.values().set_slices(), end),
-            None => self.runs(&keys, [(0, keys.len())], end),
-        };
+        let runs = self.runs(&keys, end);
         self.given = end;
         let rows = runs.iter().map(|run| run.rows.len()).sum();
         let columns = batch.columns().iter().zip(self.rows.columns()).map(|(batch, strays)| spliced([batch, strays], &runs, rows));
         Ok(RecordBatch::try_new(batch.schema(), columns.collect::<Result<_, _>>()?)?)
     }
 
-    /// The rows of a batch with these keys that are in some ranges, and the strays before `end`, by their keys: a stray comes behind rows with
+    /// The rows of a batch with these keys, and the strays before `end`, by their keys: a stray comes behind rows with
     /// its own.
-    fn runs(&self, keys: &[i64], ranges: impl IntoIterator<Item = (usize, usize)>, end: usize) -> Vec<Run> {
+    fn runs(&self, keys: &[i64], end: usize) -> Vec<Run> {
         let mut runs = Vec::with_capacity(2 * (end - self.given) + 1);
         let mut next = self.given;
-        for (mut at, below) in ranges {
-            while at < below {
-                let strays = self.keys[next..end].iter().take_while(|stray| **stray < keys[at]).count();
-                if strays > 0 {
-                    runs.push(Run { of: STRAYS, rows: next..next + strays });
-                    next += strays;
-                }
-                let upto = match self.keys[next..end].first() {
-                    Some(stray) => at + not_above(&keys[at..below], *stray),
-                    None => below,
-                };
-                runs.push(Run { of: BATCH, rows: at..upto });
-                at = upto;
+        let (mut at, below) = (0, keys.len());
+        while at < below {
+            let strays = self.keys[next..end].iter().take_while(|stray| **stray < keys[at]).count();
+            if strays > 0 {
+                runs.push(Run { of: STRAYS, rows: next..next + strays });
+                next += strays;
             }
+            let upto = match self.keys[next..end].first() {
+                Some(stray) => at + not_above(&keys[at..below], *stray),
+                None => below,
+            };
+            runs.push(Run { of: BATCH, rows: at..upto });
+            at = upto;
         }
         runs
     }

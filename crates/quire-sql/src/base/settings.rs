@@ -522,6 +522,11 @@ impl Settings {
         options.join_keys = on("quire.join_keys");
         options.ordered_grouping = on("quire.ordered_grouping");
         options.direct_grouping = on("quire.direct_grouping");
+        options.eager_aggregation = on("quire.eager_aggregation");
+        options.hash_grouping = on("quire.hash_grouping");
+        options.direct_windows = on("quire.direct_windows");
+        options.join_reduction = on("quire.join_reduction");
+        options.late_columns = on("quire.late_columns");
         options
     }
 

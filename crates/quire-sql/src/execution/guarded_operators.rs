@@ -1,16 +1,19 @@
 //! Wrappers that add to DataFusion's operators what they lack: cancellation, memory accounting, and PostgreSQL's order of calls and of a union's rows.
 //!
 //! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
-//! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself.
+//! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself,
+//! also where a sort or a window of ours runs in its place (`direct`).
 
 mod changed_input;
 pub(super) mod condition;
 pub(super) mod copied_arrays;
+mod direct;
 mod few_buffers;
 mod few_rows;
 mod long_limits;
 mod once;
 mod row_by_row;
+mod top_rows;
 pub(crate) mod union_order;
 mod until_enough;
 mod window_rows;
@@ -29,6 +32,7 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -40,11 +44,13 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, stream};
 use quire_kit::{cancel, clock};
+use quire_optimizer::OptimizerOptions;
 use quire_types::bytes_of_rows;
 use quire_walk::Walk;
 
 use crate::execution::searching_join;
 use changed_input::{changed, in_batches_of, with_inputs};
+use direct::Direct;
 use window_rows::{Account, Accounts, Keeps, counted, keys_of_earlier_frames};
 
 /// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
@@ -97,8 +103,14 @@ fn with_pauses(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream
 pub(crate) struct Attend;
 
 impl PhysicalOptimizerRule for Attend {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = plan.transform_down(until_enough::told_of_limit)?.data;
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        let is_direct = config.extensions.get::<OptimizerOptions>().is_none_or(|options| options.direct_windows);
+        let direct = if is_direct { Direct::On(None) } else { Direct::Off };
+        let told = |node: Arc<dyn ExecutionPlan>| match is_direct && node.is::<FilterExec>() {
+            true => top_rows::told_of_filter(node),
+            false => until_enough::told_of_limit(node),
+        };
+        let plan = plan.transform_down(told)?.data;
         plan.transform_up(|node| {
             if (node.as_ref() as &dyn Any).is::<AttendedExec>() {
                 return Ok(Transformed::no(node));
@@ -108,8 +120,7 @@ impl PhysicalOptimizerRule for Attend {
                 None => None,
             };
             let node = loops.unwrap_or(node);
-            let keeps = Keeps::of(node.as_ref());
-            let is_attended = keeps.is_some()
+            let is_attended = Keeps::of(node.as_ref()).is_some()
                 || node.is::<HashJoinExec>()
                 || node.is::<CrossJoinExec>()
                 || node.is::<NestedLoopJoinExec>()
@@ -118,7 +129,7 @@ impl PhysicalOptimizerRule for Attend {
                 || node.is::<SortExec>()
                 || few_buffers::are_needed(node.as_ref())
                 || replacement(node.as_ref())?.is_some();
-            Ok(if is_attended { Transformed::yes(Arc::new(AttendedExec::new(node, keeps)?)) } else { Transformed::no(node) })
+            Ok(if is_attended { Transformed::yes(Arc::new(AttendedExec::new(node, direct.clone())?)) } else { Transformed::no(node) })
         })
         .map(|plan| plan.data)
     }
@@ -146,8 +157,9 @@ fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionP
 pub(crate) struct AttendedExec {
     /// As it is in the plan.
     operator: Arc<dyn ExecutionPlan>,
-    /// What runs: the same over inputs that are guarded, its [`replacement`], or a join that searches.
+    /// What runs: the same over inputs that are guarded, its [`replacement`], a join that searches, or a sort or window of ours.
     runs: Arc<dyn ExecutionPlan>,
+    direct: Direct,
     keeps: Option<(Keeps, Accounts)>,
     /// Whether its rows pass [`few_buffers`] on their way in and out.
     has_few_buffers: bool,
@@ -156,7 +168,11 @@ pub(crate) struct AttendedExec {
 }
 
 impl AttendedExec {
-    fn new(operator: Arc<dyn ExecutionPlan>, keeps: Option<Keeps>) -> Result<AttendedExec> {
+    fn new(operator: Arc<dyn ExecutionPlan>, direct: Direct) -> Result<AttendedExec> {
+        if let Some(runs) = direct::of(&operator, &direct)? {
+            return Ok(AttendedExec { runs, operator, direct, keeps: None, has_few_buffers: false, has_small_batches: false });
+        }
+        let keeps = Keeps::of(operator.as_ref());
         let has_few_buffers = few_buffers::are_needed(operator.as_ref());
         if keeps.is_none() && !has_few_buffers {
             let replaced = replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator));
@@ -168,7 +184,7 @@ impl AttendedExec {
                     copied_arrays::in_parts(&once)?.unwrap_or(once)
                 }
             };
-            return Ok(AttendedExec { runs, operator, keeps: None, has_few_buffers, has_small_batches });
+            return Ok(AttendedExec { runs, operator, direct, keeps: None, has_few_buffers, has_small_batches });
         }
         let keeps = keeps.map(|keeps| (keeps, Accounts::default()));
         let guarded = |input: &Arc<dyn ExecutionPlan>| {
@@ -183,7 +199,7 @@ impl AttendedExec {
             if has_few_buffers { changed(&input, |_, rows| few_buffers::of_rows(rows)) } else { input }
         };
         let runs = with_inputs(&operator, operator.children().into_iter().map(guarded).collect())?;
-        Ok(AttendedExec { operator, runs, keeps, has_few_buffers, has_small_batches: false })
+        Ok(AttendedExec { operator, runs, direct, keeps, has_few_buffers, has_small_batches: false })
     }
 
     fn rows(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
@@ -193,7 +209,7 @@ impl AttendedExec {
     }
 
     fn with(&self, operator: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(AttendedExec::new(operator, self.keeps.as_ref().map(|(keeps, _)| *keeps))?))
+        Ok(Arc::new(AttendedExec::new(operator, self.direct.clone())?))
     }
 }
 

@@ -12,7 +12,8 @@ use datafusion::prelude::SessionContext;
 use quire_client::Peer;
 use quire_distributed::{Cut, Node};
 use quire_kit::threads;
-use quire_optimizer::{aggregate_of, contains_expression, is_guard, is_once, is_shared};
+use quire_operators::aggregate_of;
+use quire_optimizer::{contains_expression, is_guard, is_once, is_shared};
 use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
 

@@ -10,7 +10,8 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
-use quire_optimizer::{aggregate_of, is_shared};
+use quire_operators::aggregate_of;
+use quire_optimizer::is_shared;
 
 use crate::table::scan_exec::ScanExec;
 

@@ -44,6 +44,7 @@ use crate::planner::query_run::Applicant;
 use crate::planner::task_host::{TaskHost, around_cut};
 use crate::session::connection::Session;
 use crate::session::memory_pool::Budget;
+use crate::table::aggregations::Aggregations;
 use crate::table::document_parts::DocumentParts;
 use crate::table::index_order::IndexOrder;
 use crate::table::join_keys::JoinKeys;
@@ -255,6 +256,9 @@ fn config(options: &EngineOptions) -> SessionConfig {
     inner.optimizer.max_passes = 1;
     // Of what a UNION gives, plans and operators have the metadata of different inputs.
     inner.execution.skip_physical_aggregate_schema_check = true;
+    // A join looks integers up in an array in place of a hash table if the array fits the cache of a core, or has a key in every 16th slot.
+    inner.execution.perfect_hash_join_small_build_threshold = 1 << 18;
+    inner.execution.perfect_hash_join_min_key_density = 1.0 / 16.0;
     // See `Planner`.
     inner.optimizer.join_reordering = false;
     // That rule takes a column that is computed for the one of its input that is called the same; no table has fields to read early.
@@ -317,6 +321,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = quire_optimizer::physical_rules(Arc::new(same_scan), Arc::new(scan_in_order));
     let place = rules.iter().position(|rule| rule.name() == "OrderedGrouping").expect("it is the first that replaces operators");
     rules.insert(place, Arc::new(DocumentParts));
+    rules.push(Arc::new(Aggregations));
     rules.push(Arc::new(IndexOrder));
     rules.push(Arc::new(JoinKeys));
     rules.push(Arc::new(quire_optimizer::Recursion(quire_functions::functions::equal_by)));

@@ -17,7 +17,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use quire_distributed::{StageExec, TaskFigures};
 use quire_functions::quoted;
-use quire_optimizer::aggregate_of;
+use quire_operators::aggregate_of;
 use quire_scan::ScanCounters;
 
 use crate::planner::query_size::expected_rows;

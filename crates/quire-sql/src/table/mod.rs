@@ -1,5 +1,6 @@
 //! A table as DataFusion sees it: scans, keys, statistics, rows from the caches and from storage.
 
+pub(crate) mod aggregations;
 pub(crate) mod computed_lookup;
 pub(crate) mod delta_runs;
 pub(crate) mod document_parts;

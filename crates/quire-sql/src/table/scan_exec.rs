@@ -32,7 +32,8 @@ use parking_lot::Mutex;
 use quire_functions::functions::members_contained;
 use quire_optimizer::{is_recursion, is_shared};
 use quire_scan::{
-    ColumnSource, FirstRows, KeyRanges, OwnRows, Predicate, Pushdown, Scan, ScanCounters, ScanError, ScanSpec, indexes_for, unpruned_share,
+    ColumnSource, FirstRows, KeyRanges, Output, OwnRows, Predicate, Pushdown, Scan, ScanCounters, ScanError, ScanSpec, indexes_for,
+    unpruned_share,
 };
 use quire_types::{ROW_GROUP_ROWS, RowId, TableId, TableView, TopRows};
 use quire_walk::Walk;
@@ -106,7 +107,9 @@ impl ScanExec {
 
     /// The same scan with more filters.
     fn with_filters(&self, more: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
-        self.with(self.spec.clone(), self.filters.iter().cloned().chain(more).collect())
+        let filtered = self.with(self.spec.clone(), self.filters.iter().cloned().chain(more).collect())?;
+        // New properties would have every operator above compute its own again.
+        Ok(ScanExec { properties: self.properties.clone(), ..filtered })
     }
 
     /// The same scan ascending by an output column in each partition, all rows with one value of it in one of them. `None` where that
@@ -313,6 +316,30 @@ impl ScanExec {
         self.filters.iter().any(|filter| filter.exists(is_value).unwrap_or(true))
     }
 
+    fn rows(&self, partition: usize, output: Output) -> Result<SendableRecordBatchStream> {
+        // What has been given is not given again. A nested loop join asks for its left side once more when that does not fit in memory, and
+        // what is between need not bear it any better.
+        if !self.executed.lock().insert(partition) {
+            let table = &self.spec.table.name;
+            return Err(DataFusionError::ResourcesExhausted(format!("a join keeps rows of \"{table}\" in memory that do not fit")));
+        }
+        let scan = self.scan()?;
+        let mut rows = Box::pin(scan.partition(output).map_err(external));
+        scan.begin().map_err(external)?;
+        let elapsed = self.elapsed.clone();
+        let mut pauses = Pauses::default();
+        let timed = stream::poll_fn(move |context| {
+            if let Err(error) = ready!(pauses.poll(context)) {
+                return Poll::Ready(Some(Err(error)));
+            }
+            let _timer = elapsed.timer();
+            let given = rows.as_mut().poll_next(context);
+            pauses.note(&given);
+            given
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), timed)))
+    }
+
     fn scan(&self) -> Result<Arc<Scan>> {
         let mut running = self.running.lock();
         if let Some(scan) = &*running {
@@ -363,6 +390,11 @@ pub(crate) fn rows_scanned(plan: &Arc<dyn ExecutionPlan>) -> u64 {
 pub(crate) fn scan_in_order(plan: &dyn ExecutionPlan, column: usize) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(scan) = plan.downcast_ref::<ScanExec>() else { return Ok(None) };
     Ok(scan.in_order(column)?.map(|scan| Arc::new(scan) as Arc<dyn ExecutionPlan>))
+}
+
+/// Starts a partition of a scan for an operator that reads packed columns; `None` for any other operator.
+pub(crate) fn packed_rows(plan: &dyn ExecutionPlan, partition: usize) -> Option<Result<SendableRecordBatchStream>> {
+    plan.downcast_ref::<ScanExec>().map(|scan| scan.rows(partition, Output::Packed))
 }
 
 /// Whether both are scans that give the same rows in the same partitions.
@@ -505,27 +537,7 @@ impl ExecutionPlan for ScanExec {
     }
 
     fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        // What has been given is not given again. A nested loop join asks for its left side once more when that does not fit in memory, and
-        // what is between need not bear it any better.
-        if !self.executed.lock().insert(partition) {
-            let table = &self.spec.table.name;
-            return Err(DataFusionError::ResourcesExhausted(format!("a join keeps rows of \"{table}\" in memory that do not fit")));
-        }
-        let scan = self.scan()?;
-        let mut rows = Box::pin(scan.partition().map_err(external));
-        scan.begin().map_err(external)?;
-        let elapsed = self.elapsed.clone();
-        let mut pauses = Pauses::default();
-        let timed = stream::poll_fn(move |context| {
-            if let Err(error) = ready!(pauses.poll(context)) {
-                return Poll::Ready(Some(Err(error)));
-            }
-            let _timer = elapsed.timer();
-            let given = rows.as_mut().poll_next(context);
-            pauses.note(&given);
-            given
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), timed)))
+        self.rows(partition, Output::Unpacked)
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

@@ -145,12 +145,14 @@ fn best_cost(plan: &LogicalPlan) -> f64 {
 async fn the_order_of_from_does_not_matter() {
     let context = tpch(false);
     let written = ["customer", "orders", "lineitem", "supplier", "nation", "region"];
-    let expected = best_cost(&optimized(&context, Q5).await);
+    // Without the grouping, which may move between the joins.
+    let joins = Q5.replace("sum(l_extendedprice)", "l_extendedprice").replace(" group by n_name", "");
+    let expected = best_cost(&optimized(&context, &joins).await);
     for turn in 1..written.len() {
         let mut turned = written;
         turned.rotate_left(turn);
         turned.swap(0, turn / 2);
-        let sql = Q5.replace(&written.join(", "), &turned.join(", "));
+        let sql = joins.replace(&written.join(", "), &turned.join(", "));
         let cost = best_cost(&optimized(&context, &sql).await);
         assert!((cost / expected - 1.0).abs() < 1e-6, "{cost} is not {expected} for\n{sql}");
     }

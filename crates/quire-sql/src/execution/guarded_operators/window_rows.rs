@@ -1,4 +1,4 @@
-//! The rows that a window function takes.
+//! The rows that a window function of DataFusion takes.
 //!
 //! It keeps them and reserves nothing for them: they are counted as they go in and come out, and are refused when the node has no more memory.
 //!

@@ -156,7 +156,7 @@ impl Items {
     }
 }
 
-pub(super) fn for_each_expr(plan: &LogicalPlan, mut see: impl FnMut(&Expr)) -> Result<()> {
+fn for_each_expr(plan: &LogicalPlan, mut see: impl FnMut(&Expr)) -> Result<()> {
     let mut see = |expr: &Expr| {
         see(expr);
         Ok(TreeNodeRecursion::Continue)

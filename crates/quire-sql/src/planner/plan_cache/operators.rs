@@ -19,7 +19,7 @@ use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::execution::{SessionState, SessionStateBuilder};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CaseExpr, CastExpr, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NegativeExpr, NotExpr,
 };
@@ -40,10 +40,10 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::work_table::WorkTableExec;
-use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext};
 use quire_optimizer::{is_less_known, rules_of_run};
 use quire_walk::{PlanWalk, Walk};
 
@@ -119,6 +119,8 @@ fn reads_moments(call: &ScalarFunctionExpr, schema: &Schema) -> Result<bool> {
     let is_plain = |data_type: &DataType| data_type.is_primitive() || *data_type == DataType::Boolean;
     if matches!(call.return_type(), DataType::Utf8 | DataType::Utf8View | DataType::Binary | DataType::BinaryView | DataType::Boolean)
         || call.return_type().is_numeric()
+        // A numeric of any length.
+        || *call.return_type() == DataType::LargeBinary
     {
         return Ok(false);
     }
@@ -220,6 +222,8 @@ fn is_plain(expr: &Arc<dyn PhysicalExpr>) -> bool {
 
 /// Whether runs can have copies of a plan's operators.
 fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<bool> {
+    let is_union = plan.is::<UnionExec>() || plan.is::<InterleaveExec>();
+    let has_constant_column = |input: &Arc<dyn ExecutionPlan>| !input.equivalence_properties().constants().is_empty();
     let is_known = plan.is::<ScanExec>()
         || plan.is::<AggregateExec>()
         || plan.is::<BoundedWindowAggExec>()
@@ -243,7 +247,7 @@ fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<b
         || plan.is::<WorkTableExec>()
         || is_less_known(plan.as_ref())
         // A column that is the same constant in all inputs counts as sorted, and other constants may differ.
-        || (plan.is::<UnionExec>() && !has_constants);
+        || (is_union && !(has_constants && plan.children().into_iter().any(has_constant_column)));
     if !is_known || is_in_statistics(plan) || is_never_true(plan)? {
         return Ok(false);
     }
@@ -284,13 +288,31 @@ fn is_in_statistics(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.downcast_ref::<AggregateExec>().is_some_and(|aggregate| aggregate.group_expr().is_empty() && gives_whole_tables(aggregate.input()))
 }
 
+/// Visits the nodes that get operators. Equal scalar subqueries of one query get them once.
+fn for_each_planned(plan: &LogicalPlan, see: &mut dyn FnMut(&LogicalPlan) -> Result<TreeNodeRecursion>) -> Result<()> {
+    let mut subqueries: Vec<Subquery> = vec![];
+    let mut note = |expr: &Expr| {
+        if let Expr::ScalarSubquery(subquery) = expr
+            && !subqueries.contains(subquery)
+        {
+            subqueries.push(subquery.clone());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    };
+    plan.apply(|node| {
+        node.apply_own_expressions(|expr| expr.apply(&mut note))?;
+        see(node)
+    })?;
+    subqueries.iter().try_for_each(|subquery| for_each_planned(&subquery.subquery, see))
+}
+
 /// Whether some of a plan's tables are not read: what they have to tell has been taken from statistics.
 fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result<bool> {
     fn scans(plan: &Arc<dyn ExecutionPlan>) -> usize {
         usize::from(plan.is::<ScanExec>() || plan.is::<WorkTableExec>()) + plan.children().into_iter().map(scans).sum::<usize>()
     }
     let mut wanted = 0;
-    plan.apply_throughout(|node| {
+    for_each_planned(plan, &mut |node| {
         wanted += usize::from(matches!(node, LogicalPlan::TableScan(_)));
         Ok(TreeNodeRecursion::Continue)
     })?;
@@ -300,13 +322,15 @@ fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result
 /// Whether one of a plan's open constants has been made part of an operator: not everywhere that it was in the plan is it in the operators.
 fn lacks_constants(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan, constants: usize) -> Result<bool> {
     let (mut wanted, mut found) = (vec![0; constants], vec![0; constants]);
-    open::for_each_expr(plan, |expr| {
+    let mut count = |expr: &Expr| {
         if let Expr::Placeholder(placeholder) = expr
             && let Some(number) = open::number(placeholder)
         {
             wanted[number] += 1;
         }
-    })?;
+        Ok(TreeNodeRecursion::Continue)
+    };
+    for_each_planned(plan, &mut |node| node.apply_own_expressions(|expr| expr.apply(&mut count)))?;
     count_constants(operators, &mut found)?;
     Ok(wanted.iter().zip(&found).any(|(wanted, found)| found < wanted))
 }

@@ -15,18 +15,16 @@ use arrow::datatypes::{DataType, Decimal128Type, FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
-use datafusion::config::ConfigOptions;
+
 use datafusion::logical_expr::{ColumnarValue, Operator};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::BinaryExpr;
 use datafusion::physical_expr_common::datum::apply;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
+
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use quire_walk::Walk;
-
-use crate::OptimizerOptions;
 
 /// The most digits of a numeric.
 const PRECISION_MAX: u8 = 38;
@@ -34,24 +32,13 @@ const PRECISION_MAX: u8 = 38;
 const SCALING_DIGITS_MAX: i8 = 18;
 
 /// Puts [`NarrowDecimals`] where projections and aggregates calculate with numerics.
-#[derive(Debug)]
-pub(crate) struct DecimalArithmetic;
+pub fn with_narrow_decimals(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    Ok(plan.transform_up(|node| Ok(changed(&node)?.map_or_else(|| Transformed::no(node), Transformed::yes)))?.data)
+}
 
-impl PhysicalOptimizerRule for DecimalArithmetic {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        if config.extensions.get::<OptimizerOptions>().is_some_and(|options| !options.narrow_decimals) {
-            return Ok(plan);
-        }
-        Ok(plan.transform_up(|node| Ok(changed(&node)?.map_or_else(|| Transformed::no(node), Transformed::yes)))?.data)
-    }
-
-    fn name(&self) -> &str {
-        "DecimalArithmetic"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+/// The operation that an expression is, or stands for.
+pub(crate) fn binary_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&BinaryExpr> {
+    expr.downcast_ref::<NarrowDecimals>().map(|narrow| narrow.binary.as_ref()).or(expr.downcast_ref())
 }
 
 fn changed(node: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {

@@ -1,0 +1,135 @@
+//! The expressions over integers and numerics that are calculated in 64 bits, where a batch's bounds rule out every overflow.
+
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::DataType;
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::{CaseExpr, CastExpr, Column, Literal};
+use quire_vector::{Numbers, Operation};
+
+use super::{Expr, Expressions, NodeId, Values, once};
+use crate::decimals::binary_of;
+
+/// Levels of an expression that are taken apart. Each level has a copy of the levels below it.
+pub(super) const DEPTH_MAX: usize = 10;
+
+pub(super) enum Term {
+    Constant(Option<i64>),
+    Cast(Scaled),
+    Apply(Scaled, Operation, Scaled),
+    /// `CASE WHEN condition THEN one ELSE other END`. Both results are calculated for all rows, so they consist of terms and columns alone.
+    Choice(NodeId, NodeId, Option<NodeId>),
+}
+
+/// A node, and the power of ten that brings it to the result's scale.
+pub(super) struct Scaled(NodeId, i64);
+
+/// A type's scale and greatest value; `None` if it is no exact number.
+fn scale_and_max(data_type: &DataType) -> Option<(i8, i64)> {
+    match data_type {
+        DataType::Int16 => Some((0, i16::MAX.into())),
+        DataType::Int32 => Some((0, i32::MAX.into())),
+        DataType::Int64 => Some((0, i64::MAX)),
+        DataType::Decimal128(precision, scale) => {
+            Some((*scale, 10_i64.checked_pow((*precision).into()).map_or(i64::MAX, |power| power - 1)))
+        }
+        _ => None,
+    }
+}
+
+fn operation_of(expr: &Expr) -> Option<Operation> {
+    match (binary_of(expr).map(|binary| binary.op()), expr.downcast_ref().map(ScalarFunctionExpr::name)) {
+        (Some(Operator::Plus), _) | (_, Some("quire_add")) => Some(Operation::Add),
+        (Some(Operator::Minus), _) | (_, Some("quire_subtract")) => Some(Operation::Subtract),
+        (Some(Operator::Multiply), _) | (_, Some("quire_multiply")) => Some(Operation::Multiply),
+        _ => None,
+    }
+}
+
+fn constant(value: &ScalarValue) -> Option<Term> {
+    Some(Term::Constant(match value {
+        ScalarValue::Int16(value) => value.map(i64::from),
+        ScalarValue::Int32(value) => value.map(i64::from),
+        ScalarValue::Int64(value) => *value,
+        ScalarValue::Decimal128(value, ..) => value.map(i64::try_from).transpose().ok()?,
+        _ => return None,
+    }))
+}
+
+impl Expressions {
+    /// `None` for any other expression.
+    pub(super) fn term(&mut self, expr: &Expr, data_type: &DataType, depth: usize) -> Result<Option<Term>> {
+        let Some((scale, _)) = scale_and_max(data_type) else { return Ok(None) };
+        if let Some(literal) = expr.downcast_ref::<Literal>() {
+            return Ok(constant(literal.value()));
+        }
+        let case = expr.downcast_ref::<CaseExpr>().filter(|case| case.expr().is_none() && case.when_then_expr().len() == 1);
+        let (operation, operands) = (operation_of(expr), expr.children());
+        if operation.is_none() && case.is_none() && !expr.is::<CastExpr>() {
+            return Ok(None);
+        }
+        let nodes = operands.iter().map(|operand| self.add_nested(operand, depth)).collect::<Result<Vec<_>>>()?;
+        if case.is_some() {
+            let fits = |at: usize| self.data_type(nodes[at]) == data_type && self.cannot_fail(operands[at]);
+            let fits = *self.data_type(nodes[0]) == DataType::Boolean && (1..nodes.len()).all(fits);
+            return Ok(fits.then(|| Term::Choice(nodes[0], nodes[1], nodes.get(2).copied())));
+        }
+        Ok(self.at_scale(scale, operation, &nodes))
+    }
+
+    /// A cast or an operation; `None` if it rounds.
+    fn at_scale(&self, scale: i8, operation: Option<Operation>, nodes: &[NodeId]) -> Option<Term> {
+        let scale_of = |node: NodeId| Some(i32::from(scale_and_max(self.data_type(node))?.0));
+        let scaled = |node: NodeId, scale: i32| Some(Scaled(node, 10_i64.checked_pow((scale - scale_of(node)?).try_into().ok()?)?));
+        let scale = i32::from(scale);
+        Some(match (operation, nodes) {
+            (None, &[only]) => Term::Cast(scaled(only, scale)?),
+            (Some(Operation::Multiply), &[left, right]) => {
+                Term::Apply(scaled(left, scale - scale_of(right)?)?, Operation::Multiply, Scaled(right, 1))
+            }
+            (Some(operation), &[left, right]) => Term::Apply(scaled(left, scale)?, operation, scaled(right, scale)?),
+            _ => return None,
+        })
+    }
+
+    /// Whether an expression is calculated without any call.
+    fn cannot_fail(&self, expr: &Expr) -> bool {
+        let has_term = self.known.get(expr).is_some_and(|node| self.nodes[node.0].term.is_some());
+        expr.is::<Column>() || has_term && expr.children().into_iter().all(|operand| self.cannot_fail(operand))
+    }
+}
+
+impl Values<'_> {
+    /// The result of a node's term; `None` if it has no term, or if a value may be outside of 64 bits or of the node's type.
+    pub(super) fn calculated(&self, node: NodeId) -> Result<Option<&Numbers>> {
+        let Some(term) = &self.nodes[node.0].term else { return Ok(None) };
+        let calculate = || {
+            let null = || self.constant(0).with_nulls(Some(&NullBuffer::new_null(self.rows())));
+            let numbers = match term {
+                Term::Constant(value) => Some(value.map_or_else(null, |value| self.constant(value))),
+                Term::Cast(operand) => self.scaled(operand)?,
+                Term::Apply(left, operation, right) => {
+                    self.scaled(left)?.zip(self.scaled(right)?).and_then(|(left, right)| left.apply(*operation, &right))
+                }
+                Term::Choice(condition, one, other) => {
+                    let (mask, other) = (self.mask(*condition)?, other.map_or_else(|| Ok(Some(null())), |other| self.operand(other))?);
+                    self.operand(*one)?.zip(other).map(|(one, other)| one.or(&mask, &other))
+                }
+            };
+            let (_, max) = scale_and_max(&self.nodes[node.0].data_type).expect("only numbers have terms");
+            Ok(numbers.filter(|numbers| -max <= *numbers.bounds().start() && *numbers.bounds().end() <= max))
+        };
+        once(&self.forms[node.0].calculated, calculate).map(Option::as_ref)
+    }
+
+    /// An operand whose term does not fit is not evaluated by itself: CASE may keep it from the rows on which it fails.
+    fn operand(&self, node: NodeId) -> Result<Option<Numbers>> {
+        Ok(if self.nodes[node.0].term.is_some() { self.calculated(node)? } else { self.numbers(node)? }.cloned())
+    }
+
+    fn scaled(&self, Scaled(node, factor): &Scaled) -> Result<Option<Numbers>> {
+        let numbers = self.operand(*node)?;
+        Ok(if *factor == 1 { numbers } else { numbers.and_then(|numbers| numbers.apply(Operation::Multiply, &self.constant(*factor))) })
+    }
+}

@@ -1,0 +1,262 @@
+//! Aggregation: which of DataFusion's operators are replaced, and by what.
+//!
+//! - Without keys, or over rows in the order of the keys, a group is a run of rows ([`runs`]).
+//! - Otherwise each partition groups its rows in a table that fits the processor's cache ([`partial`], [`table`]), or finds their groups in an
+//!   array by dictionary codes and dense integers ([`codes`]). Full tables are divided into buckets by their hashes, and each bucket is merged
+//!   by itself ([`buckets`]). Grouping sets are computed from the groups of all keys ([`sets`]).
+//!
+//! A plan keeps its shape, but not all of its operators run: a first step evaluates the projections below it and reads a scan's packed
+//! columns, and a second step on the same node takes the first step's groups with their hashes, past the exchange between the two.
+
+mod aggregation;
+mod buckets;
+mod codes;
+mod functions;
+mod key_columns;
+mod partial;
+mod runs;
+mod sets;
+mod table;
+#[cfg(test)]
+mod tests;
+mod totals;
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::{DataFusionError, Result, Statistics, resources_datafusion_err};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{Partitioning, PhysicalExpr};
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, AggregateMode};
+use datafusion::physical_plan::execution_plan::CardinalityEffect;
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputOrderMode, PlanProperties, replace_children_if_necessary,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use quire_walk::Walk;
+
+use aggregation::{Aggregation, Batches};
+
+/// Starts a partition of a scan whose columns may be packed; `None` for any other operator.
+pub type PackedRows = fn(&dyn ExecutionPlan, usize) -> Option<Result<SendableRecordBatchStream>>;
+
+/// The session's switches, and what only the engine knows.
+#[derive(Clone, Copy, Debug)]
+pub struct GroupingOptions {
+    /// Whether groups are told by runs and by codes.
+    pub direct: bool,
+    /// Whether hash aggregations are replaced.
+    pub hashed: bool,
+    /// Whether arithmetic is done in 64 bits.
+    pub narrow: bool,
+    pub packed_rows: PackedRows,
+    /// Whether an operator gives the batches of its one input as they are.
+    pub is_marker: fn(&dyn ExecutionPlan) -> bool,
+    /// The error of a sum that outgrows 128 bits.
+    pub overflow: fn() -> DataFusionError,
+}
+
+/// The plan with our aggregations. It must be finished: the optimizer's rules know only the operator that is replaced.
+pub fn with_groupings(plan: Arc<dyn ExecutionPlan>, options: GroupingOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    plan.transform_up(|node| GroupingExec::in_place_of(node, options)).data()
+}
+
+/// What an operator groups by and computes, whether it is DataFusion's or stands for that.
+pub fn aggregate_of(plan: &dyn ExecutionPlan) -> Option<&AggregateExec> {
+    plan.downcast_ref::<GroupingExec>().map_or(plan, |grouping| grouping.aggregate.as_ref()).downcast_ref()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Runs,
+    Hash,
+}
+
+impl Kind {
+    /// `None` where DataFusion's operator stays.
+    fn of(aggregate: &AggregateExec, options: GroupingOptions) -> Result<Option<Kind>> {
+        let (keys, functions) = (aggregate.group_expr(), aggregate.aggr_expr());
+        let is_raw = aggregate.mode().input_mode() == AggregateInputMode::Raw;
+        if keys.is_true_no_grouping() {
+            // DataFusion evaluates no argument here for a row that FILTER leaves out.
+            let are_totals =
+                functions.iter().all(|function| totals::is_total(function)) && aggregate.filter_expr().iter().all(Option::is_none);
+            return Ok((options.direct && is_raw && are_totals && !functions.is_empty()).then_some(Kind::Runs));
+        }
+        if keys.is_empty() || aggregate.limit_options().is_some() || !functions.iter().all(|function| functions::is_grouped(function)) {
+            return Ok(None);
+        }
+        let schema = aggregate.schema();
+        let all_keys =
+            |test: fn(&DataType) -> bool| schema.fields()[..keys.expr().len()].iter().all(|key: &FieldRef| test(key.data_type()));
+        let are_small = functions.iter().all(|function| functions::is_small(function));
+        let is_single = matches!(aggregate.mode(), AggregateMode::Single | AggregateMode::SinglePartitioned);
+        if is_single && *aggregate.input_order_mode() == InputOrderMode::Sorted {
+            return Ok((options.direct && keys.is_single() && are_small && all_keys(key_columns::is_fixed)).then_some(Kind::Runs));
+        }
+        let can_merge = keys.is_single() || *aggregate.mode() == AggregateMode::Partial && are_small;
+        let is_unordered = aggregate.properties().output_ordering().is_none() && *aggregate.mode() != AggregateMode::PartialReduce;
+        let is_flat =
+            !aggregation::state_schema(aggregate)?.fields().iter().chain(schema.fields()).any(|field| field.data_type().is_nested());
+        Ok((options.hashed && can_merge && is_unordered && is_flat && all_keys(key_columns::is_key)).then_some(Kind::Hash))
+    }
+}
+
+struct GroupingExec {
+    kind: Kind,
+    options: GroupingOptions,
+    /// The operator whose place it takes.
+    aggregate: Arc<dyn ExecutionPlan>,
+    metrics: ExecutionPlanMetricsSet,
+    /// Of a second step that runs its first step: the partitions that have not been executed, once one has.
+    outputs: Mutex<Vec<Option<Batches>>>,
+}
+
+impl GroupingExec {
+    fn in_place_of(aggregate: Arc<dyn ExecutionPlan>, options: GroupingOptions) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+        let kind = aggregate.downcast_ref().map(|aggregate| Kind::of(aggregate, options)).transpose()?.flatten();
+        let Some(kind) = kind else { return Ok(Transformed::no(aggregate)) };
+        Ok(Transformed::yes(Arc::new(GroupingExec {
+            kind,
+            options,
+            aggregate,
+            metrics: ExecutionPlanMetricsSet::new(),
+            outputs: Mutex::default(),
+        })))
+    }
+
+    fn definition(&self) -> &AggregateExec {
+        self.aggregate.downcast_ref().expect("only an aggregation is replaced")
+    }
+
+    fn aggregation(&self, context: &Arc<TaskContext>) -> Result<Arc<Aggregation>> {
+        Aggregation::new(self.definition().clone(), self.options, self.metrics.clone(), context.clone()).map(Arc::new)
+    }
+
+    /// The first step, if nothing but an exchange by all keys is between it and this step.
+    fn first_step(&self) -> Option<&GroupingExec> {
+        let unmarked = |plan| aggregation::unmarked(plan, self.options);
+        let (last, keys) = (self.definition(), self.definition().group_expr().input_exprs());
+        let exchange = unmarked(last.input()).downcast_ref::<RepartitionExec>()?;
+        let first = unmarked(exchange.input()).downcast_ref::<GroupingExec>().filter(|first| first.kind == Kind::Hash)?;
+        let are_steps = (first.definition().mode(), last.mode()) == (&AggregateMode::Partial, &AggregateMode::FinalPartitioned);
+        let is_by_keys = matches!(exchange.partitioning(), Partitioning::Hash(by, _) if *by == keys);
+        (are_steps && is_by_keys && first.definition().output_group_expr() == keys).then_some(first)
+    }
+
+    fn batches(&self, partition: usize, context: &Arc<TaskContext>) -> Result<Batches> {
+        if let Some(first) = self.first_step() {
+            let mut outputs = self.outputs.lock();
+            if outputs.is_empty() {
+                let step = first.aggregation(context)?;
+                let inputs = (0..first.aggregate.output_partitioning().partition_count()).map(|input| {
+                    let given = MetricBuilder::new(&first.metrics).output_rows(input);
+                    Ok(partial::groups(step.clone(), input)?.inspect_ok(move |groups| given.add(groups.batch.num_rows())).boxed())
+                });
+                let count = self.aggregate.output_partitioning().partition_count();
+                outputs
+                    .extend(buckets::exchanged(&self.aggregation(context)?, inputs.collect::<Result<_>>()?, count).into_iter().map(Some));
+            }
+            // A nested loop asks for its left side again when that side does not fit in memory.
+            let output = outputs.get_mut(partition).and_then(Option::take);
+            return output.ok_or_else(|| resources_datafusion_err!("a join keeps groups in memory that do not fit"));
+        }
+        let step = self.aggregation(context)?;
+        Ok(match (self.kind, self.definition().mode()) {
+            (Kind::Runs, _) => runs::grouped(step, partition)?,
+            (Kind::Hash, AggregateMode::Partial) => partial::groups(step, partition)?.map_ok(|groups| groups.batch).boxed(),
+            (Kind::Hash, _) => buckets::merged(step.clone(), partial::groups(step, partition)?),
+        })
+    }
+}
+
+impl fmt::Debug for GroupingExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.aggregate.fmt(f)
+    }
+}
+
+impl DisplayAs for GroupingExec {
+    fn fmt_as(&self, style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        struct As<'a>(&'a dyn ExecutionPlan, DisplayFormatType);
+        impl fmt::Display for As<'_> {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                self.0.fmt_as(self.1, f)
+            }
+        }
+        let definition = As(self.aggregate.as_ref(), style).to_string();
+        let by = match self.kind {
+            Kind::Runs => "runs",
+            Kind::Hash => "hash",
+        };
+        write!(f, "GroupingExec: by={by}, {}", definition.trim_start_matches("AggregateExec: "))
+    }
+}
+
+impl ExecutionPlan for GroupingExec {
+    fn name(&self) -> &str {
+        "GroupingExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.aggregate.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        self.aggregate.children()
+    }
+
+    /// Over rows in another order, it may be of another kind.
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        GroupingExec::in_place_of(replace_children_if_necessary(self.aggregate.clone(), children)?, self.options).data()
+    }
+
+    fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
+        GroupingExec::in_place_of(self.aggregate.clone().reset_state()?, self.options).data()
+    }
+
+    fn apply_expressions(&self, f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        self.aggregate.apply_expressions(f)
+    }
+
+    fn maintains_input_order(&self) -> Vec<bool> {
+        self.aggregate.maintains_input_order()
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        self.aggregate.benefits_from_input_partitioning()
+    }
+
+    fn cardinality_effect(&self) -> CardinalityEffect {
+        self.aggregate.cardinality_effect()
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        self.aggregate.child_stats_requests(partition)
+    }
+
+    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], args: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        self.aggregate.statistics_from_inputs(inputs, args)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (given, step) = (MetricBuilder::new(&self.metrics).output_rows(partition), context.session_config().batch_size());
+        let slices = self.batches(partition, &context)?.map_ok(move |batch| {
+            let rows = batch.num_rows();
+            given.add(rows);
+            stream::iter((0..rows).step_by(step).map(move |start| Ok(batch.slice(start, step.min(rows - start)))))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), slices.try_flatten())))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}

@@ -1,0 +1,143 @@
+//! An aggregation that is about to run: its input, and the accumulators for rows or for the states of groups.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::{Schema, SchemaRef};
+use arrow::record_batch::RecordBatch;
+use datafusion::common::Result;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::EmitTo;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, AggregateOutputMode};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, Time};
+use datafusion::physical_plan::projection::ProjectionExec;
+use futures::stream::BoxStream;
+
+use super::GroupingOptions;
+use super::functions::Functions;
+use super::table::Table;
+use crate::expressions::{Expressions, NodeId};
+
+/// Projections that an aggregation evaluates itself, at most: each is a level of calls on the stack.
+const PROJECTIONS_MAX: usize = 4;
+
+/// Batches of any number of rows.
+pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+pub(super) struct Aggregation {
+    pub(super) definition: AggregateExec,
+    pub(super) options: GroupingOptions,
+    pub(super) context: Arc<TaskContext>,
+    pub(super) metrics: ExecutionPlanMetricsSet,
+    pub(super) time: Time,
+    pub(super) batch_rows: usize,
+    /// The keys, and then the states of the functions.
+    pub(super) states: SchemaRef,
+}
+
+/// What is computed of each batch.
+pub(super) struct Accumulators {
+    pub(super) expressions: Expressions,
+    pub(super) keys: Vec<NodeId>,
+    pub(super) functions: Functions,
+}
+
+pub(super) fn state_schema(aggregate: &AggregateExec) -> Result<SchemaRef> {
+    if aggregate.mode().output_mode() == AggregateOutputMode::Partial {
+        return Ok(aggregate.schema());
+    }
+    let mut fields = aggregate.schema().fields()[..aggregate.group_expr().num_group_exprs()].to_vec();
+    for function in aggregate.aggr_expr() {
+        fields.extend(function.state_fields()?);
+    }
+    Ok(Arc::new(Schema::new(fields)))
+}
+
+/// The first operator from this one down that does something.
+pub(super) fn unmarked(mut plan: &Arc<dyn ExecutionPlan>, options: GroupingOptions) -> &Arc<dyn ExecutionPlan> {
+    while (options.is_marker)(plan.as_ref()) {
+        plan = plan.children()[0];
+    }
+    plan
+}
+
+impl Aggregation {
+    pub(super) fn new(
+        definition: AggregateExec,
+        options: GroupingOptions,
+        metrics: ExecutionPlanMetricsSet,
+        context: Arc<TaskContext>,
+    ) -> Result<Aggregation> {
+        let (time, batch_rows) = (MetricBuilder::new(&metrics).elapsed_compute(0), context.session_config().batch_size());
+        Ok(Aggregation { states: state_schema(&definition)?, definition, options, context, metrics, time, batch_rows })
+    }
+
+    /// Starts a partition of the input.
+    pub(super) fn input(&self, partition: usize) -> Result<(SendableRecordBatchStream, Accumulators)> {
+        let (mut input, mut projections) = (unmarked(self.definition.input(), self.options), vec![]);
+        // By `Any`, since a wrapper that runs something else may pass for its projection.
+        while let Some(projection) = (input.as_ref() as &dyn Any).downcast_ref::<ProjectionExec>()
+            && projections.len() < PROJECTIONS_MAX
+            && !projection.expr().iter().any(|column| is_volatile(&column.expr))
+        {
+            projections.push(projection);
+            input = unmarked(projection.input(), self.options);
+        }
+        let mut expressions = Expressions::over(input.schema(), self.options.narrow);
+        projections.into_iter().rev().try_for_each(|projection| expressions.project(projection))?;
+        let keys = self.definition.group_expr().expr().iter().map(|(key, _)| expressions.add(key)).collect::<Result<_>>()?;
+        let functions = Functions::of(self, self.definition.mode().input_mode(), &mut expressions)?;
+        let rows =
+            (self.options.packed_rows)(input.as_ref(), partition).unwrap_or_else(|| input.execute(partition, self.context.clone()))?;
+        Ok((rows, Accumulators { expressions, keys, functions }))
+    }
+
+    /// Merges the states of groups that have some of the keys in common.
+    pub(super) fn merger(&self, keys: &[usize]) -> Result<Merger> {
+        let mut expressions = Expressions::over(self.states.clone(), false);
+        let functions = Functions::of(self, AggregateInputMode::Partial, &mut expressions)?;
+        let accumulators = Accumulators { keys: keys.iter().map(|key| expressions.column(*key)).collect(), expressions, functions };
+        Ok(Merger { table: accumulators.table(), accumulators })
+    }
+
+    pub(super) fn reservation(&self) -> MemoryReservation {
+        MemoryConsumer::new("GroupingExec").with_can_spill(true).register(self.context.memory_pool())
+    }
+}
+
+impl Accumulators {
+    /// An empty table for the keys.
+    pub(super) fn table(&self) -> Table {
+        Table::new(self.keys.iter().map(|key| self.expressions.data_type(*key).clone()).collect())
+    }
+}
+
+pub(super) struct Merger {
+    table: Table,
+    accumulators: Accumulators,
+}
+
+impl Merger {
+    pub(super) fn add(&mut self, states: &RecordBatch, hashes: &[u64]) -> Result<()> {
+        let values = self.accumulators.expressions.of(states);
+        let groups = self.table.find_or_insert(&values.arrays(&self.accumulators.keys)?, hashes)?;
+        self.accumulators.functions.update(&values, &groups, self.table.len())
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.table.bytes() + self.accumulators.functions.bytes()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    /// Takes the keys of all groups, and then their states or values.
+    pub(super) fn take(&mut self, mode: AggregateOutputMode) -> Result<Vec<ArrayRef>> {
+        Ok([self.table.take()?.0, self.accumulators.functions.take(EmitTo::All, mode)?].concat())
+    }
+}

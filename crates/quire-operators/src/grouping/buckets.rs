@@ -1,0 +1,235 @@
+//! The second step of a hash aggregation. Groups are sorted into buckets by their hashes, and each bucket is merged in a table that fits the
+//! processor's cache. When memory runs short, the groups go to disk ([`spill`]).
+
+mod spill;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, UInt32Array};
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use async_stream::try_stream;
+use datafusion::common::runtime::JoinSet;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::memory_pool::{MemoryLimit, MemoryReservation};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateOutputMode;
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use parking_lot::Mutex;
+
+use super::aggregation::{Aggregation, Batches, Merger};
+use super::partial::{GroupStream, Groups, Reason};
+use crate::sort::check_cancelled;
+use spill::Spill;
+
+/// Buckets of all partitions together: ten million groups are merged 40,000 at a time.
+const BUCKETS: usize = 256;
+/// Small buckets are merged together until they have so many batches of groups.
+const MERGED_BATCHES_MIN: usize = 2;
+
+/// Lets other tasks run, and ends a cancelled statement.
+pub(super) async fn pause() -> Result<()> {
+    tokio::task::yield_now().await;
+    check_cancelled()
+}
+
+/// The final groups of one partition's groups.
+pub(super) fn merged(step: Arc<Aggregation>, mut input: GroupStream) -> Batches {
+    Box::pin(try_stream! {
+        let buckets = Buckets::new(step, 1);
+        while let Some(groups) = input.try_next().await? {
+            if groups.reason == Reason::Finished {
+                yield groups.batch;
+                return;
+            }
+            buckets.add(&groups)?;
+        }
+        let mut batches = buckets.merged(0);
+        while let Some(batch) = batches.try_next().await? {
+            yield batch;
+        }
+    })
+}
+
+/// The final groups of all partitions' groups, in so many partitions. The inputs run as tasks from when the first output is read, and are
+/// stopped when all outputs are dropped.
+pub(super) fn exchanged(step: &Arc<Aggregation>, inputs: Vec<GroupStream>, count: usize) -> Vec<Batches> {
+    let buckets = Arc::new(Buckets::new(step.clone(), count));
+    let filling = async move {
+        let mut tasks = JoinSet::new();
+        for input in inputs {
+            let buckets = buckets.clone();
+            tasks.spawn(input.try_for_each(move |groups| std::future::ready(buckets.add(&groups))));
+        }
+        while let Some(ended) = tasks.join_next().await {
+            ended.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))??;
+        }
+        Ok::<_, DataFusionError>(buckets)
+    };
+    let filled = filling.map_err(Arc::new).boxed().shared();
+    let output = |partition| {
+        filled.clone().map_err(DataFusionError::Shared).map_ok(move |buckets| buckets.merged(partition)).try_flatten_stream().boxed()
+    };
+    (0..count).map(output).collect()
+}
+
+struct Buckets {
+    step: Arc<Aggregation>,
+    partitions: Vec<Mutex<Partition>>,
+    per_partition: usize,
+}
+
+struct Partition {
+    pieces: Vec<Piece>,
+    memory: MemoryReservation,
+    spill: Option<Spill>,
+}
+
+/// What one table had for a partition, in the order of the buckets.
+struct Piece {
+    batch: RecordBatch,
+    hashes: Vec<u64>,
+    /// The first row of each bucket, and the end of the last.
+    starts: Vec<usize>,
+}
+
+impl Buckets {
+    fn new(step: Arc<Aggregation>, count: usize) -> Buckets {
+        let partitions = (0..count).map(|_| Mutex::new(Partition { pieces: vec![], memory: step.reservation(), spill: None })).collect();
+        Buckets { step, partitions, per_partition: BUCKETS.div_ceil(count) }
+    }
+
+    fn add(&self, groups: &Groups) -> Result<()> {
+        let _timer = self.step.time.timer();
+        let (order, starts) = self.sorted(&groups.hashes);
+        // A quarter of the memory is left for the tables of both steps, and for the operators above.
+        let pool = self.step.context.memory_pool();
+        let is_short = || matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if pool.reserved() > limit / 4 * 3);
+        let mut spills = groups.reason == Reason::NoMemory;
+        for (number, partition) in self.partitions.iter().enumerate() {
+            let starts = &starts[number * self.per_partition..][..=self.per_partition];
+            let rows = order.slice(starts[0], starts[self.per_partition] - starts[0]);
+            if rows.is_empty() {
+                continue;
+            }
+            let columns = groups.batch.columns().iter().map(|column| copied(column, &rows)).collect::<Result<_>>()?;
+            let piece = Piece {
+                batch: RecordBatch::try_new(self.step.states.clone(), columns)?,
+                hashes: rows.values().iter().map(|row| groups.hashes[*row as usize]).collect(),
+                starts: starts.iter().map(|start| start - starts[0]).collect(),
+            };
+            let mut partition = partition.lock();
+            let bytes = piece.batch.get_array_memory_size() + 8 * (piece.hashes.len() + piece.starts.len());
+            spills = spills || partition.spill.is_some() || partition.memory.try_grow(bytes).is_err();
+            partition.pieces.push(piece);
+        }
+        if spills || groups.reason == Reason::FullTable && is_short() {
+            self.partitions.iter().try_for_each(|partition| partition.lock().spill(&self.step, 0))?;
+        }
+        Ok(())
+    }
+
+    /// The rows in the order of their buckets, and where each bucket starts. A hash's partition is its remainder, as in DataFusion's exchange.
+    fn sorted(&self, hashes: &[u64]) -> (UInt32Array, Vec<usize>) {
+        let (count, per_partition) = (self.partitions.len() as u64, self.per_partition as u64);
+        let (reciprocal, mut starts, mut buckets) =
+            (u64::MAX / count, vec![0; (count * per_partition) as usize + 1], vec![0; hashes.len()]);
+        for (bucket, &hash) in buckets.iter_mut().zip(hashes) {
+            // Without a division, which would take longer than all the rest. The quotient may be one too small.
+            let rest = hash - ((u128::from(hash) * u128::from(reciprocal)) >> 64) as u64 * count;
+            *bucket = (rest.min(rest.wrapping_sub(count)) * per_partition + (((hash >> 48) * per_partition) >> 16)) as u32;
+            starts[*bucket as usize + 1] += 1;
+        }
+        (1..starts.len()).for_each(|bucket| starts[bucket] += starts[bucket - 1]);
+        let (mut next, mut order) = (starts.clone(), vec![0; hashes.len()]);
+        for (row, bucket) in buckets.iter().enumerate() {
+            order[next[*bucket as usize]] = row as u32;
+            next[*bucket as usize] += 1;
+        }
+        (order.into(), starts)
+    }
+
+    /// Takes a partition, when all groups have been added.
+    fn merged(&self, number: usize) -> Batches {
+        let (step, count, mut held) = (self.step.clone(), self.per_partition, self.partitions[number].lock());
+        let mut partition = Partition { pieces: std::mem::take(&mut held.pieces), memory: held.memory.take(), spill: held.spill.take() };
+        Box::pin(try_stream! {
+            let mut merger = step.merger(&Vec::from_iter(0..step.definition.group_expr().num_group_exprs()))?;
+            let (memory, mut next) = (step.reservation(), 0);
+            while partition.spill.is_none() && partition.rows(next..count) > 0 {
+                if next > 0 {
+                    pause().await?;
+                }
+                let end = (next + 1..count).find(|end| partition.rows(next..*end) >= MERGED_BATCHES_MIN * step.batch_rows).unwrap_or(count);
+                let Some(batch) = partition.merge(&step, next..end, &mut merger, &memory)? else { break };
+                yield batch;
+                next = end;
+            }
+            drop((merger, memory));
+            if partition.rows(next..count) > 0 {
+                partition.spill(&step, next)?;
+            }
+            if let Some(spill) = partition.spill.take() {
+                let mut batches = spill.merged(&step)?;
+                while let Some(batch) = batches.try_next().await? {
+                    yield RecordBatch::try_new(step.definition.schema(), batch.columns().to_vec())?;
+                }
+            }
+        })
+    }
+}
+
+/// Some rows of a column, with texts in the same order, so that a bucket's texts lie together.
+fn copied(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
+    let taken = quire_vector::gather(column, rows)?;
+    Ok(match (taken.as_string_view_opt(), taken.as_binary_view_opt()) {
+        (Some(texts), _) if !texts.data_buffers().is_empty() => Arc::new(texts.gc()),
+        (_, Some(bytes)) if !bytes.data_buffers().is_empty() => Arc::new(bytes.gc()),
+        _ => taken,
+    })
+}
+
+impl Partition {
+    fn rows(&self, buckets: Range<usize>) -> usize {
+        self.pieces.iter().map(|piece| piece.starts[buckets.end] - piece.starts[buckets.start]).sum()
+    }
+
+    /// The final groups of some buckets; `None` if they do not fit in memory.
+    fn merge(
+        &self,
+        step: &Aggregation,
+        buckets: Range<usize>,
+        merger: &mut Merger,
+        memory: &MemoryReservation,
+    ) -> Result<Option<RecordBatch>> {
+        let (_timer, mut parts, mut hashes) = (step.time.timer(), vec![], vec![]);
+        for (number, piece) in self.pieces.iter().enumerate() {
+            let rows = piece.starts[buckets.start]..piece.starts[buckets.end];
+            parts.push(piece.batch.slice(rows.start, rows.len()));
+            hashes.extend_from_slice(&piece.hashes[rows]);
+            if 2 * hashes.len() >= step.batch_rows || number + 1 == self.pieces.len() && !hashes.is_empty() {
+                merger.add(&concat_batches(&step.states, &parts)?, &hashes)?;
+                parts.clear();
+                hashes.clear();
+                if memory.try_resize(merger.bytes()).is_err() {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(RecordBatch::try_new(step.definition.schema(), merger.take(AggregateOutputMode::Final)?)?))
+    }
+
+    /// Writes the groups from a bucket on to disk, and frees all.
+    fn spill(&mut self, step: &Aggregation, bucket: usize) -> Result<()> {
+        let spill = self.spill.take().map_or_else(|| Spill::new(step), Ok)?;
+        let spill = self.spill.insert(spill);
+        for Piece { batch, starts, .. } in self.pieces.drain(..) {
+            for start in (starts[bucket]..batch.num_rows()).step_by(step.batch_rows) {
+                spill.write(&batch.slice(start, step.batch_rows.min(batch.num_rows() - start)))?;
+            }
+        }
+        self.memory.free();
+        Ok(())
+    }
+}

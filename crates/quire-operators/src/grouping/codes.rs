@@ -1,0 +1,148 @@
+//! Groups by dictionary codes and dense integers: the keys of a row are the digits of one code, and an array has the group of each code.
+//!
+//! The array is a cache in front of the hash table, which is asked once for each code. So the array can be dropped at any time: when a page
+//! has another dictionary, or a number is out of its range.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
+use arrow::compute::take;
+use datafusion::common::Result;
+use quire_segment::unpack;
+use quire_vector::Numbers;
+
+use super::table::{Table, hashes};
+use crate::expressions::{NodeId, Values};
+
+/// Entries of the array: 8 MiB.
+const CODES_MAX: u128 = 1 << 21;
+/// With a dictionary, the array serves only the 131,072 rows of a row group.
+const DICTIONARY_CODES_MAX: u128 = 1 << 16;
+/// To clear an entry costs about this fraction of a lookup in the hash table.
+const CODES_PER_ROW: u128 = 32;
+/// Marks a code for which the hash table is about to be asked.
+const ASKED: u32 = u32::MAX;
+
+#[derive(Default)]
+pub(super) struct Codes {
+    digits: Vec<Digit>,
+    /// For each code its group plus one, or 0.
+    groups: Vec<u32>,
+    rows: usize,
+    /// Whether the integers alone have too many combinations, or memory is short.
+    is_hopeless: bool,
+}
+
+/// The numbers that a key may have, beside NULL.
+struct Digit {
+    min: i64,
+    max: i64,
+    dictionary: Option<ArrayRef>,
+}
+
+impl Digit {
+    fn radix(&self) -> u128 {
+        u128::from(self.max.abs_diff(self.min)) + 2
+    }
+
+    /// Makes the digit cover a batch's key, and returns whether it has changed.
+    fn cover(&mut self, numbers: &Numbers, dictionary: Option<&ArrayRef>) -> bool {
+        if let Some(entries) = dictionary {
+            let is_known = self.dictionary.as_ref().is_some_and(|known| Arc::ptr_eq(known, entries));
+            *self = Digit { min: 0, max: entries.len() as i64 - 1, dictionary: Some(entries.clone()) };
+            return !is_known;
+        }
+        let (min, max) = numbers.bounds().into_inner();
+        if self.min <= min && max <= self.max {
+            return false;
+        }
+        // A range grows by an eighth more than it must, so that it seldom does.
+        let spare = (self.max.max(max).abs_diff(self.min.min(min)) / 8) as i64;
+        self.min = if min < self.min { min.saturating_sub(spare) } else { self.min };
+        self.max = if max > self.max { max.saturating_add(spare) } else { self.max };
+        true
+    }
+}
+
+impl Codes {
+    /// The group of each row; `None` if the batch's keys make no small codes.
+    pub(super) fn find_or_insert(&mut self, values: &Values<'_>, keys: &[NodeId], table: &mut Table) -> Result<Option<Vec<usize>>> {
+        let Some(codes) = self.codes(values, keys)? else { return Ok(None) };
+        let (known, mut groups, mut missed) = (self.groups.as_mut_slice(), vec![0; codes.len()], vec![]);
+        for (row, (group, code)) in groups.iter_mut().zip(&codes).enumerate() {
+            let entry = &mut known[*code as usize];
+            if *entry == 0 {
+                *entry = ASKED;
+                missed.push(row as u32);
+            }
+            *group = *entry as usize - 1;
+        }
+        if missed.is_empty() {
+            return Ok(Some(groups));
+        }
+        let missed = UInt32Array::from(missed);
+        let keys =
+            keys.iter().zip(table.types()).map(|(key, data_type)| Ok(unpack(&take(values.packed(*key)?, &missed, None)?, data_type)?));
+        let keys = keys.collect::<Result<Vec<_>>>()?;
+        for (row, group) in missed.values().iter().zip(table.find_or_insert(&keys, &hashes(&keys, missed.len())?)?) {
+            known[codes[*row as usize] as usize] = group as u32 + 1;
+        }
+        for (group, code) in groups.iter_mut().zip(&codes) {
+            *group = known[*code as usize] as usize - 1;
+        }
+        Ok(Some(groups))
+    }
+
+    fn codes(&mut self, values: &Values<'_>, keys: &[NodeId]) -> Result<Option<Vec<u32>>> {
+        self.rows += values.rows();
+        let columns = keys.iter().map(|key| values.packed(*key)).collect::<Result<Vec<_>>>()?;
+        if self.is_hopeless || !columns.iter().all(|column| column.data_type().is_primitive() || column.as_any_dictionary_opt().is_some()) {
+            return Ok(None);
+        }
+        self.digits.resize_with(keys.len(), || Digit { min: i64::MAX, max: i64::MIN, dictionary: None });
+        let mut all = vec![];
+        for ((digit, key), column) in self.digits.iter_mut().zip(keys).zip(columns) {
+            let texts = column.as_any_dictionary_opt();
+            let numbers = if let Some(texts) = texts { Numbers::of(texts.keys()) } else { values.numbers(*key)?.cloned() };
+            let Some(numbers) = numbers else { return Ok(None) };
+            if digit.cover(&numbers, texts.map(|texts| texts.values())) {
+                self.groups.clear();
+            }
+            all.push(numbers);
+        }
+        let count = |of_texts: bool| {
+            self.digits.iter().filter(|digit| digit.dictionary.is_some() == of_texts).map(Digit::radix).fold(1, u128::saturating_mul)
+        };
+        let most = if count(true) > 1 { DICTIONARY_CODES_MAX } else { CODES_MAX };
+        self.is_hopeless = count(false) > most;
+        let count = count(true).saturating_mul(count(false));
+        if count > most.min(CODES_PER_ROW * self.rows as u128) {
+            self.forget();
+            return Ok(None);
+        }
+        self.groups.resize(count as usize, 0);
+        let mut codes = vec![0; values.rows()];
+        all.iter().zip(&self.digits).for_each(|(numbers, digit)| numbers.append_digit(&mut codes, digit.min, digit.radix() as u32));
+        Ok(Some(codes))
+    }
+
+    /// How many groups the array may find.
+    pub(super) fn capacity(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// To be called when the table's groups are taken.
+    pub(super) fn forget(&mut self) {
+        self.groups = vec![];
+    }
+
+    /// Frees the array for good.
+    pub(super) fn give_up(&mut self) {
+        self.is_hopeless = true;
+        self.forget();
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.groups.capacity() * size_of::<u32>()
+    }
+}

@@ -1,0 +1,132 @@
+//! The aggregate functions of a grouping.
+
+use std::collections::HashMap;
+
+use arrow::array::{ArrayRef, BooleanArray};
+use arrow::buffer::NullBuffer;
+use datafusion::common::Result;
+use datafusion::logical_expr::{EmitTo, GroupsAccumulator};
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::expressions::{Column, Literal};
+use datafusion::physical_plan::aggregates::{AggregateInputMode, AggregateOutputMode};
+
+use super::aggregation::Aggregation;
+use super::totals::{Totals, is_total};
+use crate::expressions::{Expressions, NodeId, Values};
+
+/// Aggregates of all groups. Equal sums and counts share an accumulator: averages of columns without NULLs all count rows.
+pub(super) struct Functions {
+    accumulated: Vec<Accumulated>,
+    /// For each function.
+    places: Vec<usize>,
+    mode: AggregateInputMode,
+}
+
+struct Accumulated {
+    accumulator: Accumulator,
+    arguments: Vec<NodeId>,
+    filter: Option<NodeId>,
+}
+
+enum Accumulator {
+    /// Adds up its argument, which may be the state of a count.
+    Sum(Totals),
+    /// Adds 1 for each row in which no argument is NULL.
+    Count(Totals),
+    Other(Box<dyn GroupsAccumulator>),
+}
+
+impl Functions {
+    /// The accumulators for rows or for states. Their arguments are added to the expressions.
+    pub(super) fn of(step: &Aggregation, mode: AggregateInputMode, expressions: &mut Expressions) -> Result<Functions> {
+        let (aggregate, is_raw) = (&step.definition, mode == AggregateInputMode::Raw);
+        let (schema, mut states) = (aggregate.input().schema(), aggregate.group_expr().num_group_exprs()..);
+        let (mut accumulated, mut places, mut shared) = (vec![], vec![], HashMap::new());
+        for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
+            let counts = is_raw && is_total(function) && function.fun().name() == "count";
+            let arguments: Vec<NodeId> = if is_raw {
+                let mut arguments = function.expressions();
+                // An expression may fail, which is to be known.
+                arguments.retain(|of| {
+                    let is_plain = of.is::<Literal>() || of.downcast_ref::<Column>().is_some_and(|column| expressions.is_input(column));
+                    !(counts && is_plain && matches!(of.nullable(&schema), Ok(false)))
+                });
+                arguments.iter().map(|argument| expressions.add(argument)).collect::<Result<_>>()?
+            } else {
+                states.by_ref().take(function.state_fields()?.len()).map(|column| expressions.column(column)).collect()
+            };
+            let filter = filter.as_ref().filter(|_| is_raw).map(|filter| expressions.add(filter)).transpose()?;
+            let next = accumulated.len();
+            let identity = (counts, arguments.clone(), filter, function.field().data_type().clone());
+            let place = if is_total(function) { *shared.entry(identity).or_insert(next) } else { next };
+            places.push(place);
+            if place == next {
+                let accumulator = match is_total(function).then(|| Totals::new(function, step.options.overflow)) {
+                    Some(totals) if counts => Accumulator::Count(totals),
+                    Some(totals) => Accumulator::Sum(totals),
+                    None => Accumulator::Other(function.create_groups_accumulator()?),
+                };
+                accumulated.push(Accumulated { accumulator, arguments, filter });
+            }
+        }
+        Ok(Functions { accumulated, places, mode })
+    }
+
+    /// Adds a batch's rows to their groups, of which there are `count` by now. Each new group has a row in the batch.
+    pub(super) fn update(&mut self, values: &Values<'_>, groups: &[usize], count: usize) -> Result<()> {
+        for Accumulated { accumulator, arguments, filter } in &mut self.accumulated {
+            let filter = filter.map(|filter| values.mask(filter)).transpose()?;
+            let mut counted = filter.clone().map(NullBuffer::new);
+            match accumulator {
+                Accumulator::Sum(totals) => match values.numbers(arguments[0])? {
+                    Some(numbers) => totals.add(&numbers.clone().with_nulls(counted.as_ref()), groups, count)?,
+                    None => totals.add_wide(values.array(arguments[0])?, counted.as_ref(), groups, count)?,
+                },
+                Accumulator::Count(totals) => {
+                    for argument in arguments {
+                        counted = NullBuffer::union(counted.as_ref(), values.nulls(*argument)?.as_ref());
+                    }
+                    totals.add(&values.constant(1).with_nulls(counted.as_ref()), groups, count)?;
+                }
+                Accumulator::Other(other) if self.mode == AggregateInputMode::Raw => {
+                    other.update_batch(&values.arrays(arguments)?, groups, filter.map(BooleanArray::from).as_ref(), count)?;
+                }
+                Accumulator::Other(other) => other.merge_batch(&values.arrays(arguments)?, groups, count)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the states or the values of groups.
+    pub(super) fn take(&mut self, emit: EmitTo, mode: AggregateOutputMode) -> Result<Vec<ArrayRef>> {
+        let columns = self.accumulated.iter_mut().map(|one| match &mut one.accumulator {
+            Accumulator::Sum(totals) | Accumulator::Count(totals) => Ok(vec![totals.take(emit)?]),
+            Accumulator::Other(other) if mode == AggregateOutputMode::Partial => other.state(emit),
+            Accumulator::Other(other) => Ok(vec![other.evaluate(emit)?]),
+        });
+        let columns = columns.collect::<Result<Vec<_>>>()?;
+        Ok(self.places.iter().flat_map(|place| columns[*place].iter().cloned()).collect())
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let bytes = self.accumulated.iter().map(|one| match &one.accumulator {
+            Accumulator::Sum(totals) | Accumulator::Count(totals) => totals.bytes(),
+            Accumulator::Other(other) => other.size(),
+        });
+        bytes.sum()
+    }
+}
+
+/// Whether one accumulator serves all groups of a function, over rows as they come.
+pub(super) fn is_grouped(function: &AggregateFunctionExpr) -> bool {
+    !function.is_distinct() && function.order_bys().is_empty() && function.groups_accumulator_supported()
+}
+
+/// Whether a function keeps a number or two of each group, whatever the rows and their order.
+pub(super) fn is_small(function: &AggregateFunctionExpr) -> bool {
+    match function.fun().name() {
+        "count" | "sum" | "avg" | "bool_and" | "bool_or" | "bit_and" | "bit_or" | "bit_xor" => true,
+        "min" | "max" => function.field().data_type().is_primitive(),
+        _ => false,
+    }
+}

@@ -1,0 +1,164 @@
+//! The first step of a hash aggregation: a partition's rows are grouped in a small table, whose groups are given on whenever it is full.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use async_stream::try_stream;
+use datafusion::common::Result;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::logical_expr::EmitTo;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateOutputMode;
+use foldhash::HashSet;
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+
+use super::aggregation::{Accumulators, Aggregation};
+use super::codes::Codes;
+use super::sets;
+use super::table::{Table, hashes};
+
+/// A table is full with so many batches of groups. With one batch more, its slots fill a cache of 1 MiB.
+const TABLE_BATCHES: usize = 15;
+/// If a full table has a group for more than this share of its rows, the next few tables make each row a group without a search.
+const UNREDUCED_SHARE: f64 = 0.8;
+const UNSEARCHED_TABLES: usize = 7;
+/// When each group has been given so often, the table grows to hold all groups. So memory grows with the groups, and not with the rows.
+const REPEATS_MAX: usize = 4;
+/// The repeats are counted for one hash in so many.
+const HASHES_PER_SAMPLE: usize = 256;
+/// A larger table would keep too few bits of each hash.
+const GROUPS_MAX: usize = 1 << 24;
+
+/// Keys and states of groups, of which other parts may come before and after.
+pub(super) struct Groups {
+    pub(super) batch: RecordBatch,
+    pub(super) hashes: Vec<u64>,
+    pub(super) reason: Reason,
+}
+
+/// Why groups are given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    FullTable,
+    NoMemory,
+    EndOfInput,
+    /// The input has ended, these are all its groups, and no step follows: the batch has values in place of states.
+    Finished,
+}
+
+pub(super) type GroupStream = BoxStream<'static, Result<Groups>>;
+
+pub(super) fn groups(step: Arc<Aggregation>, partition: usize) -> Result<GroupStream> {
+    let (mut input, accumulators) = step.input(partition)?;
+    let mut partial = Partial {
+        table: accumulators.table(),
+        accumulators,
+        codes: Codes::default(),
+        memory: step.reservation(),
+        rows: 0,
+        groups_max: TABLE_BATCHES * step.batch_rows,
+        unsearched: 0,
+        sample: HashSet::default(),
+        sampled: 0,
+        step: step.clone(),
+    };
+    let mut is_finished = step.definition.mode().output_mode() == AggregateOutputMode::Final;
+    let groups: GroupStream = Box::pin(try_stream! {
+        while let Some(batch) = input.try_next().await? {
+            if let Some(reason) = partial.add(&batch)? {
+                is_finished = false;
+                yield partial.take(reason)?;
+            }
+        }
+        drop(input);
+        if partial.table.len() > 0 {
+            yield partial.take(if is_finished { Reason::Finished } else { Reason::EndOfInput })?;
+        }
+    });
+    Ok(if step.definition.group_expr().is_single() { groups } else { sets::expanded(step, groups) })
+}
+
+struct Partial {
+    step: Arc<Aggregation>,
+    accumulators: Accumulators,
+    table: Table,
+    codes: Codes,
+    memory: MemoryReservation,
+    /// Since the table was empty.
+    rows: usize,
+    groups_max: usize,
+    /// Tables that are still to be filled without a search.
+    unsearched: usize,
+    /// The sampled hashes of the groups that were given, and how often such a hash was given.
+    sample: HashSet<u64>,
+    sampled: usize,
+}
+
+impl Partial {
+    /// Adds rows, and says whether the groups are to be taken now.
+    fn add(&mut self, batch: &RecordBatch) -> Result<Option<Reason>> {
+        let (_timer, rows) = (self.step.time.timer(), batch.num_rows());
+        if rows == 0 {
+            return Ok(None);
+        }
+        let Accumulators { expressions, keys, functions } = &mut self.accumulators;
+        let (values, searches) = (expressions.of(batch), self.unsearched == 0);
+        let by_codes = if searches && self.step.options.direct { self.codes.find_or_insert(&values, keys, &mut self.table)? } else { None };
+        let groups = by_codes.map(Ok).unwrap_or_else(|| {
+            let keys = values.arrays(keys)?;
+            let hashes = hashes(&keys, rows)?;
+            if searches { self.table.find_or_insert(&keys, &hashes) } else { self.table.append(&keys, &hashes) }
+        })?;
+        functions.update(&values, &groups, self.table.len())?;
+        self.rows += rows;
+        // Groups are copied when they are taken.
+        let bytes = 2 * (self.table.bytes() + functions.bytes());
+        if self.memory.try_resize(bytes + self.codes.bytes()).is_err() {
+            self.codes.give_up();
+            if self.memory.try_resize(bytes).is_err() {
+                return Ok(Some(Reason::NoMemory));
+            }
+        }
+        Ok((self.table.len() > self.groups_max.max(self.codes.capacity())).then_some(Reason::FullTable))
+    }
+
+    fn take(&mut self, reason: Reason) -> Result<Groups> {
+        let step = self.step.clone();
+        let _timer = step.time.timer();
+        let (mut columns, hashes) = self.table.take()?;
+        let (mode, schema) = match reason {
+            Reason::Finished => (AggregateOutputMode::Final, step.definition.schema()),
+            _ => (AggregateOutputMode::Partial, step.states.clone()),
+        };
+        columns.extend(sets::unset_id(&step, hashes.len())?);
+        columns.extend(self.accumulators.functions.take(EmitTo::All, mode)?);
+        self.codes.forget();
+        match reason {
+            Reason::FullTable => self.adapt(&hashes),
+            _ => (self.table, self.unsearched) = (self.accumulators.table(), 0),
+        }
+        self.memory.resize(if reason == Reason::Finished { self.memory.size() / 2 } else { 0 });
+        self.rows = 0;
+        Ok(Groups { batch: RecordBatch::try_new(schema, columns)?, hashes, reason })
+    }
+
+    /// Decides by a full table's hashes how the next table is filled.
+    fn adapt(&mut self, hashes: &[u64]) {
+        let is_unreduced = hashes.len() as f64 > UNREDUCED_SHARE * self.rows as f64;
+        self.unsearched = self.unsearched.checked_sub(1).unwrap_or(if is_unreduced { UNSEARCHED_TABLES } else { 0 });
+        if self.sample.len() * HASHES_PER_SAMPLE > GROUPS_MAX {
+            return;
+        }
+        for hash in hashes {
+            if ((hash >> 24) as usize).is_multiple_of(HASHES_PER_SAMPLE) {
+                self.sampled += 1;
+                self.sample.insert(*hash);
+            }
+        }
+        if self.sampled > REPEATS_MAX * self.sample.len() {
+            self.groups_max = (2 * HASHES_PER_SAMPLE * self.sample.len()).min(GROUPS_MAX).max(self.groups_max);
+            self.unsearched = 0;
+        }
+    }
+}

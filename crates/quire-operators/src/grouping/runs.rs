@@ -1,0 +1,112 @@
+//! Groups that come one after the other: a row is compared with the one before, a column at a time. Without keys, all rows are one run.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, BooleanBufferBuilder};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::kernels::cmp::distinct;
+use arrow::compute::{concat, take};
+use arrow::record_batch::RecordBatch;
+use async_stream::try_stream;
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::EmitTo;
+use datafusion::physical_plan::ExecutionPlan;
+use futures::TryStreamExt;
+
+use super::aggregation::{Accumulators, Aggregation, Batches};
+
+/// The groups of a partition. Only a batch or two of them are in memory.
+pub(super) fn grouped(step: Arc<Aggregation>, partition: usize) -> Result<Batches> {
+    let (mut input, accumulators) = step.input(partition)?;
+    let mut runs = Runs { keys: vec![vec![]; accumulators.keys.len()], accumulators, groups: vec![], count: 0, step: step.clone() };
+    Ok(Box::pin(try_stream! {
+        // The first groups are given soon, since nobody may want more. The last group may go on.
+        let mut ready_above = 1;
+        while let Some(batch) = input.try_next().await? {
+            runs.add(&batch)?;
+            if runs.count > ready_above {
+                ready_above = (2 * ready_above).min(step.batch_rows / 2).max(1);
+                yield runs.take(runs.count - 1)?;
+            }
+        }
+        if runs.count > 0 {
+            yield runs.take(runs.count)?;
+        } else if runs.keys.is_empty() {
+            yield of_no_rows(&step)?;
+        }
+    }))
+}
+
+/// Counts are 0, and sums are NULL.
+fn of_no_rows(step: &Aggregation) -> Result<RecordBatch> {
+    let values =
+        step.definition.aggr_expr().iter().map(|function| ScalarValue::to_array(&function.default_value(function.field().data_type())?));
+    Ok(RecordBatch::try_new(step.definition.schema(), values.collect::<Result<_>>()?)?)
+}
+
+struct Runs {
+    step: Arc<Aggregation>,
+    accumulators: Accumulators,
+    /// For each key the groups' values, in pieces.
+    keys: Vec<Vec<ArrayRef>>,
+    count: usize,
+    /// The group of each row of the last batch.
+    groups: Vec<usize>,
+}
+
+impl Runs {
+    fn add(&mut self, batch: &RecordBatch) -> Result<()> {
+        let (_timer, rows) = (self.step.time.timer(), batch.num_rows());
+        if rows == 0 {
+            return Ok(());
+        }
+        let values = self.accumulators.expressions.of(batch);
+        let keys = values.arrays(&self.accumulators.keys)?;
+        self.groups.resize(rows, 0);
+        if keys.is_empty() {
+            self.count = 1;
+        } else {
+            let starts = self.starts(&keys, rows)?;
+            let mut count = self.count;
+            for (group, is_start) in self.groups.iter_mut().zip(&starts) {
+                count += usize::from(is_start);
+                *group = count - 1;
+            }
+            self.count = count;
+            let starts = quire_vector::positions(&starts);
+            for (pieces, key) in self.keys.iter_mut().zip(&keys).filter(|_| !starts.is_empty()) {
+                pieces.push(take(key, &starts, None)?);
+            }
+        }
+        self.accumulators.functions.update(&values, &self.groups, self.count)
+    }
+
+    /// The rows with which a group begins.
+    fn starts(&self, keys: &[ArrayRef], rows: usize) -> Result<BooleanBuffer> {
+        let (mut first, mut others) = (self.count == 0, BooleanBuffer::new_unset(rows - 1));
+        for (pieces, key) in self.keys.iter().zip(keys) {
+            if let Some(last) = pieces.last() {
+                first |= distinct(&last.slice(last.len() - 1, 1), &key.slice(0, 1))?.value(0);
+            }
+            others = &others | distinct(&key.slice(0, rows - 1), &key.slice(1, rows - 1))?.values();
+        }
+        let mut starts = BooleanBufferBuilder::new(rows);
+        starts.append(first);
+        starts.append_buffer(&others);
+        Ok(starts.finish())
+    }
+
+    /// Takes the first so many groups.
+    fn take(&mut self, count: usize) -> Result<RecordBatch> {
+        let (_timer, mut columns) = (self.step.time.timer(), vec![]);
+        self.count -= count;
+        for pieces in &mut self.keys {
+            let all = concat(&pieces.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?;
+            columns.push(all.slice(0, count));
+            *pieces = vec![all.slice(count, self.count)];
+        }
+        let emit = if self.count == 0 { EmitTo::All } else { EmitTo::First(count) };
+        columns.extend(self.accumulators.functions.take(emit, self.step.definition.mode().output_mode())?);
+        Ok(RecordBatch::try_new(self.step.definition.schema(), columns)?)
+    }
+}

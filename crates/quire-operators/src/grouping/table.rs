@@ -1,0 +1,160 @@
+//! A hash table that numbers groups, a batch at a time.
+//!
+//! One loop finds a candidate for each row by some bits of its hash, whatever the keys' types. Then a loop for each key compares the rows with
+//! their candidates. The few rows that differ are looked for again, one by one.
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+use datafusion::common::hash_utils::create_hashes;
+use datafusion::common::{Result, resources_err};
+use datafusion::physical_plan::repartition::REPARTITION_RANDOM_STATE;
+
+use super::key_columns::{self, KeyColumn, converted, stored_type};
+
+/// A slot has 32 bits, for its group and for at least two bits of the hash.
+const SLOTS_MAX: usize = 1 << 30;
+
+/// The hashes by which DataFusion's exchange divides rows. So our partitions are the ones that the operators above rely on.
+pub(super) fn hashes(keys: &[ArrayRef], rows: usize) -> Result<Vec<u64>> {
+    let mut hashes = vec![0; rows];
+    create_hashes(keys, REPARTITION_RANDOM_STATE.random_state(), &mut hashes)?;
+    Ok(hashes)
+}
+
+pub(super) struct Table {
+    /// A power of two of them, at most half in use, with linear probing. The bits that could index a slot have its group plus one, and the
+    /// others are of the hash; 0 is a free slot.
+    slots: Vec<u32>,
+    /// Of each group.
+    hashes: Vec<u64>,
+    columns: Vec<Box<dyn KeyColumn>>,
+    types: Vec<DataType>,
+    stored_types: Vec<DataType>,
+}
+
+/// A hash's first slot, and its bits in a slot. The hashes of a bucket have their highest and lowest bits in common, so they are mixed again.
+#[inline]
+fn slot_and_tag(hash: u64, mask: usize) -> (usize, u32) {
+    ((hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 34) as usize & mask, (hash >> 16) as u32 & !(mask as u32))
+}
+
+impl Table {
+    pub(super) fn new(types: Vec<DataType>) -> Table {
+        let stored_types: Vec<DataType> = types.iter().map(|key| stored_type(key).expect("other keys stay with DataFusion")).collect();
+        Table { slots: vec![], hashes: vec![], columns: stored_types.iter().map(key_columns::of_type).collect(), types, stored_types }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.hashes.len()
+    }
+
+    pub(super) fn types(&self) -> &[DataType] {
+        &self.types
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        4 * self.slots.len() + 8 * self.hashes.capacity() + self.columns.iter().map(|column| column.bytes()).sum::<usize>()
+    }
+
+    fn stored(&self, keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
+        keys.iter().zip(&self.stored_types).map(|(key, data_type)| converted(key, data_type)).collect()
+    }
+
+    /// The group of each row.
+    pub(super) fn find_or_insert(&mut self, keys: &[ArrayRef], hashes: &[u64]) -> Result<Vec<usize>> {
+        self.reserve(hashes.len())?;
+        let (keys, mut groups, mut unequal) = (self.stored(keys)?, vec![0; hashes.len()], vec![]);
+        let (new, known) = self.candidates(hashes, &mut groups);
+        for (column, key) in self.columns.iter_mut().zip(&keys) {
+            if !new.is_empty() {
+                column.append(key, &new);
+            }
+            column.compare(key, &known, &groups, &mut unequal);
+        }
+        unequal.sort_unstable();
+        unequal.dedup();
+        for row in unequal {
+            self.find_exactly(&keys, row, hashes[row as usize], &mut groups);
+        }
+        Ok(groups)
+    }
+
+    /// Gives each row the first group with its tag, or a new group. Returns the rows that got a new group, and the other rows.
+    fn candidates(&mut self, hashes: &[u64], groups: &mut [usize]) -> (Vec<u32>, Vec<u32>) {
+        let (slots, first) = (self.slots.as_mut_slice(), self.hashes.len());
+        let mask = slots.len() - 1;
+        let (mut new, mut known, mut added) = (vec![0; hashes.len()], vec![0; hashes.len()], 0);
+        for (row, (hash, group)) in hashes.iter().zip(groups).enumerate() {
+            let (mut at, tag) = slot_and_tag(*hash, mask);
+            // Whether a row is new cannot be predicted, so only a slot of another group is a branch.
+            while slots[at].min((slots[at] ^ tag) & !(mask as u32)) != 0 {
+                at = (at + 1) & mask;
+            }
+            let is_new = slots[at] == 0;
+            let slot = std::hint::select_unpredictable(is_new, tag | (first + added + 1) as u32, slots[at]);
+            (slots[at], *group) = (slot, (slot as usize & mask) - 1);
+            (new[added], known[row - added]) = (row as u32, row as u32);
+            added += usize::from(is_new);
+        }
+        new.truncate(added);
+        known.truncate(hashes.len() - added);
+        self.hashes.extend(new.iter().map(|row| hashes[*row as usize]));
+        (new, known)
+    }
+
+    fn find_exactly(&mut self, keys: &[ArrayRef], row: u32, hash: u64, groups: &mut [usize]) {
+        let mask = self.slots.len() - 1;
+        let (mut at, tag) = slot_and_tag(hash, mask);
+        while let Some(group) = (self.slots[at] as usize & mask).checked_sub(1) {
+            groups[row as usize] = group;
+            let mut unequal = vec![];
+            let mut columns = self.columns.iter().zip(keys);
+            let is_equal = self.hashes[group] == hash
+                && columns.all(|(column, key)| {
+                    column.compare(key, &[row], groups, &mut unequal);
+                    unequal.is_empty()
+                });
+            if is_equal {
+                return;
+            }
+            at = (at + 1) & mask;
+        }
+        groups[row as usize] = self.len();
+        self.hashes.push(hash);
+        self.slots[at] = tag | self.len() as u32;
+        self.columns.iter_mut().zip(keys).for_each(|(column, key)| column.append(key, &[row]));
+    }
+
+    /// Makes each row a new group, without a look at the others. Until the groups are taken, no row may be looked for.
+    pub(super) fn append(&mut self, keys: &[ArrayRef], hashes: &[u64]) -> Result<Vec<usize>> {
+        let (keys, rows, first) = (self.stored(keys)?, Vec::from_iter(0..hashes.len() as u32), self.len());
+        self.columns.iter_mut().zip(&keys).for_each(|(column, key)| column.append(key, &rows));
+        self.hashes.extend_from_slice(hashes);
+        Ok((first..self.len()).collect())
+    }
+
+    fn reserve(&mut self, more: usize) -> Result<()> {
+        let wanted = (2 * (self.len() + more)).next_power_of_two();
+        if wanted > SLOTS_MAX {
+            return resources_err!("an aggregation has more than {} groups in one bucket", SLOTS_MAX / 2);
+        }
+        if wanted > self.slots.len() {
+            self.slots = vec![0; wanted];
+            for (hash, number) in self.hashes.iter().zip(1..) {
+                let (mut at, tag) = slot_and_tag(*hash, wanted - 1);
+                while self.slots[at] != 0 {
+                    at = (at + 1) & (wanted - 1);
+                }
+                self.slots[at] = tag | number;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the keys and hashes of all groups. The slots stay for the next groups.
+    pub(super) fn take(&mut self) -> Result<(Vec<ArrayRef>, Vec<u64>)> {
+        self.slots.fill(0);
+        let keys = self.columns.iter_mut().zip(&self.types).map(|(column, data_type)| converted(&column.take()?, data_type));
+        Ok((keys.collect::<Result<_>>()?, std::mem::take(&mut self.hashes)))
+    }
+}

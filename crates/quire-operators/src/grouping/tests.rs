@@ -1,0 +1,152 @@
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, Decimal128Array, Int32Array, Int64Array, StringViewArray};
+use arrow::compute::cast;
+use arrow::datatypes::DataType;
+use arrow::record_batch::RecordBatch;
+use arrow::util::display::array_value_to_string;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::datasource::MemTable;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, collect_partitioned, displayable};
+use datafusion::prelude::{SessionConfig, SessionContext};
+use futures::TryStreamExt;
+use proptest::prelude::*;
+
+use super::table::Table;
+use super::{GroupingOptions, with_groupings};
+
+type Row = (Option<i32>, Option<String>, Option<i64>);
+
+const OPTIONS: GroupingOptions = GroupingOptions {
+    direct: true,
+    hashed: true,
+    narrow: true,
+    packed_rows,
+    is_marker: |_| false,
+    overflow: || DataFusionError::Execution("overflow".into()),
+};
+
+const QUERIES: [&str; 11] = [
+    "SELECT k, count(*), count(v), sum(n), max(s), sum(k) FILTER (WHERE v > 0) FROM t GROUP BY k",
+    "SELECT s, k % 3, min(v), sum(n * (1 - k)), count(n + 1) FILTER (WHERE k < 5) FROM t GROUP BY 1, 2",
+    "SELECT upper(s), nullif(s, 'a'), sum(length(s)), sum(CASE WHEN s = 'a' THEN n * 2 END) FROM t GROUP BY 1, 2",
+    "SELECT DISTINCT v, n, k > 3, arrow_cast(s, 'Utf8'), arrow_cast(arrow_cast(s, 'Utf8'), 'LargeBinary') FROM t",
+    "SELECT nullif(k % 2, 0), nullif(k % 3, 0), count(DISTINCT s) FROM t GROUP BY 1, 2",
+    "SELECT count(*), count(s), sum(k + 1), sum(n * k + 2), sum(CASE WHEN v > 0 THEN k ELSE 7 END), sum(v::numeric(25, 1)) FROM t",
+    "SELECT k, sum(n * 100000000000), sum(n) FROM t GROUP BY k",
+    "SELECT s, k, v, count(*), sum(n), min(k) FROM t GROUP BY ROLLUP (s, k, v)",
+    "SELECT s, k, sum(n), grouping(s, k) FROM t GROUP BY GROUPING SETS ((s), (k), (k), (), (k, s))",
+    "SELECT k, count(*), sum(n), max(v) FROM (SELECT * FROM t ORDER BY k LIMIT 999) GROUP BY k",
+    "SELECT k, v, count(s) FROM (SELECT * FROM t ORDER BY v, k LIMIT 999) GROUP BY k, v",
+];
+
+/// Packs the batches of an odd number of rows.
+fn packed_rows(plan: &dyn ExecutionPlan, partition: usize) -> Option<Result<SendableRecordBatchStream>> {
+    let pack = |column: &ArrayRef| match column.data_type() {
+        _ if column.len().is_multiple_of(2) || column.null_count() == column.len() => column.clone(),
+        DataType::Utf8View => cast(column, &DataType::Dictionary(Box::new(DataType::UInt16), Box::new(DataType::Utf8View))).unwrap(),
+        _ => quire_segment::pack(column.clone()),
+    };
+    let rows = plan.children().is_empty().then(|| plan.execute(partition, Arc::default()).unwrap())?;
+    let rows = rows.map_ok(move |batch| RecordBatch::try_from_iter(batch.columns().iter().map(|column| ("", pack(column)))).unwrap());
+    Some(Ok(Box::pin(RecordBatchStreamAdapter::new(plan.schema(), rows))))
+}
+
+fn session(rows: &[Row], partitions: usize, batch_rows: usize, memory: usize) -> SessionContext {
+    let numerics = rows.iter().map(|row| row.2.map(i128::from)).collect::<Decimal128Array>().with_precision_and_scale(19, 2).unwrap();
+    let batch = RecordBatch::try_from_iter([
+        ("k", Arc::new(rows.iter().map(|row| row.0).collect::<Int32Array>()) as ArrayRef),
+        ("s", Arc::new(rows.iter().map(|row| row.1.as_deref()).collect::<StringViewArray>())),
+        ("v", Arc::new(rows.iter().map(|row| row.2).collect::<Int64Array>())),
+        ("n", Arc::new(numerics)),
+    ])
+    .unwrap();
+    let mut parts = vec![vec![]; partitions];
+    for (number, start) in (0..rows.len()).step_by(batch_rows).enumerate() {
+        parts[number % partitions].push(batch.slice(start, batch_rows.min(rows.len() - start)));
+    }
+    let config = SessionConfig::new().with_batch_size(batch_rows).with_target_partitions(partitions).with_repartition_file_scans(false);
+    let session = SessionContext::new_with_config_rt(config, RuntimeEnvBuilder::new().with_memory_limit(memory, 1.0).build_arc().unwrap());
+    session.register_table("t", Arc::new(MemTable::try_new(batch.schema(), parts).unwrap())).unwrap();
+    session
+}
+
+/// The sorted rows of each partition, and the plan that has run.
+fn answer(session: &SessionContext, query: &str, is_ours: bool) -> (Vec<Vec<Vec<String>>>, Arc<dyn ExecutionPlan>) {
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+        let plan = Box::pin(Box::pin(session.sql(query)).await.unwrap().create_physical_plan()).await.unwrap();
+        let plan = if is_ours { with_groupings(plan, OPTIONS).unwrap() } else { plan };
+        let sorted = |batches: Vec<RecordBatch>| {
+            let row = |batch: &RecordBatch, row| {
+                batch
+                    .columns()
+                    .iter()
+                    .map(|column| format!("{} {}", column.is_null(row), array_value_to_string(column, row).unwrap()))
+                    .collect()
+            };
+            let mut rows: Vec<Vec<String>> = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |at| row(batch, at))).collect();
+            rows.sort();
+            rows
+        };
+        (collect_partitioned(plan.clone(), session.task_ctx()).await.unwrap().into_iter().map(sorted).collect(), plan)
+    })
+}
+
+fn rows() -> impl Strategy<Value = Vec<Row>> {
+    let rows = |(present, keys, shift): (f64, i32, u32)| {
+        let (key, text) = (prop::option::weighted(present, -3..keys), prop::option::weighted(present, "(a long beginning)?[ab]{0,3}"));
+        let row = (key, text, prop::option::weighted(present, any::<i64>().prop_map(move |value| value >> shift)));
+        prop_oneof![1 => Just(vec![]), 9 => prop::collection::vec(row, 0..250)]
+    };
+    (prop::sample::select(vec![0.5, 0.9999]), 1..200, prop::sample::select(vec![0, 5, 40, 62])).prop_flat_map(rows)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn each_partition_has_the_groups_of_datafusion(rows in rows(), partitions in 1..4_usize, batch_rows in prop_oneof![1..4_usize, 4..99_usize]) {
+        let session = session(&rows, partitions, batch_rows, 1 << 30);
+        for query in QUERIES {
+            prop_assert_eq!(answer(&session, query, true).0, answer(&session, query, false).0, "{}", query);
+        }
+    }
+}
+
+#[test]
+fn the_queries_use_our_operator() {
+    let rows: Vec<Row> = (0..9).map(|row| (Some(row), Some(row.to_string()), None)).collect();
+    for query in QUERIES {
+        let (partitions, by) = if query.contains("ORDER BY") || !query.contains("GROUP BY") && query.contains("sum") {
+            (1, "by=runs")
+        } else {
+            (2, "by=hash")
+        };
+        let shown = displayable(answer(&session(&rows, partitions, 2, 1 << 30), query, true).1.as_ref()).indent(false).to_string();
+        assert!(shown.contains(by) && !shown.contains("AggregateExec"), "{shown}");
+    }
+}
+
+#[test]
+fn groups_that_do_not_fit_in_memory_spill() {
+    let rows: Vec<Row> = (0..30_000).map(|row| (Some(row % 20_000), Some(format!("{:40}", row % 20_000)), Some(row.into()))).collect();
+    let query = "SELECT k, s, sum(v) FROM t GROUP BY k, s";
+    for partitions in [1, 2] {
+        let small = session(&rows, partitions, 256, 2 << 20);
+        let (groups, plan) = answer(&small, query, true);
+        assert!(groups == answer(&session(&rows, partitions, 256, 1 << 30), query, false).0);
+        assert!(plan.metrics().unwrap().spilled_rows() > Some(0));
+        assert_eq!(small.runtime_env().memory_pool.reserved(), 0);
+    }
+}
+
+#[test]
+fn keys_with_one_hash_are_told_apart() {
+    let keys: ArrayRef = Arc::new(Int32Array::from(vec![Some(0), None, Some(5), None, Some(5), Some(0)]));
+    assert_eq!(Table::new(vec![DataType::Int32]).find_or_insert(&[keys], &[7; 6]).unwrap(), [0, 1, 2, 1, 2, 0]);
+}

@@ -1,0 +1,182 @@
+//! A sort in memory: it encodes the keys as bytes (`keys`), sorts the numbers of all rows once (`order`), and gathers each row once.
+//! Ties keep the order of the input.
+//!
+//! When memory is refused, DataFusion's `SortExec` gets the rows that are held and the rest, and spills. It gives ties in any order.
+
+pub(crate) mod keys;
+mod order;
+mod spilling;
+
+use std::sync::Arc;
+
+use arrow::array::{Array, RecordBatch, RecordBatchOptions};
+use arrow::compute::interleave;
+use arrow::datatypes::SchemaRef;
+use datafusion::common::utils::memory::{RecordBatchMemoryCounter, get_record_batch_memory_size};
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, RecordOutput};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, SendableRecordBatchStream};
+use futures::{StreamExt, TryStreamExt, stream};
+use quire_types::{bytes_of_rows, compact};
+
+use keys::{Encoder, Keys};
+use order::{Entry, PIECE_ROWS_MAX, PIECES_MAX, SORTED_AT_ONCE_MAX, Sorter};
+
+/// What runs in place of a `SortExec`.
+#[derive(Clone, Debug)]
+pub struct Sort {
+    order: LexOrdering,
+}
+
+impl Sort {
+    /// `None` for other operators, for a sort with a limit or by arrays or rows, and for one whose input is sorted already.
+    pub fn of(operator: &dyn ExecutionPlan) -> Result<Option<Sort>> {
+        let Some(sort) = operator.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else { return Ok(None) };
+        let (order, input) = (sort.expr(), sort.input());
+        let is_supported = order.iter().all(|key| keys::is_flat(&key.expr, &input.schema()))
+            && !input.equivalence_properties().ordering_satisfy(order.clone())?;
+        Ok(is_supported.then(|| Sort { order: order.clone() }))
+    }
+
+    /// The sorted rows of one partition of the operator's input.
+    pub fn run(
+        &self,
+        input: SendableRecordBatchStream,
+        partition: usize,
+        context: Arc<TaskContext>,
+        metrics: &ExecutionPlanMetricsSet,
+    ) -> SendableRecordBatchStream {
+        let held = Held {
+            schema: input.schema(),
+            encoder: Encoder::new(self.order.to_vec()),
+            batches: vec![],
+            pieces: vec![],
+            origins: vec![],
+            buffers: RecordBatchMemoryCounter::new(),
+            reserved: MemoryConsumer::new(format!("Sort[{partition}]")).with_can_spill(true).register(context.memory_pool()),
+            headroom: MemoryConsumer::new(format!("SortHeadroom[{partition}]")).register(context.memory_pool()),
+            metrics: BaselineMetrics::new(metrics, partition),
+        };
+        let schema = input.schema();
+        let rows = stream::once(sorted(held, input, self.order.clone(), context, metrics.clone()));
+        Box::pin(RecordBatchStreamAdapter::new(schema, rows.try_flatten()))
+    }
+}
+
+async fn sorted(
+    mut held: Held,
+    mut input: SendableRecordBatchStream,
+    order: LexOrdering,
+    context: Arc<TaskContext>,
+    metrics: ExecutionPlanMetricsSet,
+) -> Result<SendableRecordBatchStream> {
+    while let Some(batch) = input.try_next().await? {
+        if batch.num_rows() > 0 && !held.push(batch, &context)? {
+            let (schema, batches) = (input.schema(), std::mem::take(&mut held.batches));
+            drop(held);
+            let all = RecordBatchStreamAdapter::new(schema, stream::iter(batches).map(Ok).chain(input));
+            return spilling::sorted(Box::pin(all), order, context, &metrics);
+        }
+    }
+    drop(input);
+    let mut timer = held.metrics.elapsed_compute().timer();
+    let mut sorter = Sorter::new(std::mem::take(&mut held.pieces), SORTED_AT_ONCE_MAX)?;
+    while !sorter.advance()? {
+        timer.stop();
+        tokio::task::yield_now().await;
+        timer.restart();
+    }
+    timer.done();
+    Ok(held.into_rows(sorter.into_entries(), context.session_config().batch_size()))
+}
+
+/// The rows that a sort has taken.
+struct Held {
+    schema: SchemaRef,
+    encoder: Encoder,
+    batches: Vec<RecordBatch>,
+    /// The keys of the batches. A long batch has several pieces.
+    pieces: Vec<Keys>,
+    /// The batch and the row at which each piece begins.
+    origins: Vec<(usize, usize)>,
+    buffers: RecordBatchMemoryCounter,
+    reserved: MemoryReservation,
+    /// The memory without which DataFusion's sort cannot begin. If that sort is not needed, this covers the sorter's scratch space.
+    headroom: MemoryReservation,
+    metrics: BaselineMetrics,
+}
+
+impl Held {
+    /// Keeps the batch, and tells whether the rows can still be sorted in memory.
+    fn push(&mut self, batch: RecordBatch, context: &TaskContext) -> Result<bool> {
+        let _timer = self.metrics.elapsed_compute().timer();
+        self.batches.push(batch.clone());
+        let headroom = context.session_config().options().execution.sort_spill_reservation_bytes;
+        // DataFusion counts a batch twice. As much is reserved here, so that its sort can take over all batches at once.
+        // The second half has room for keys and entries.
+        let mut spare = self.buffers.count_batch(&batch);
+        if self.headroom.try_resize(headroom).is_err() || self.reserved.try_grow(2 * spare).is_err() {
+            return Ok(false);
+        }
+        for start in (0..batch.num_rows()).step_by(PIECE_ROWS_MAX) {
+            check_cancelled()?;
+            let rows = PIECE_ROWS_MAX.min(batch.num_rows() - start);
+            let Some(keys) = self.encoder.encode(&batch.slice(start, rows))? else { return Ok(false) };
+            let bytes = keys.size() + rows * size_of::<Entry>();
+            if self.pieces.len() == PIECES_MAX || self.reserved.try_grow(bytes.saturating_sub(spare)).is_err() {
+                return Ok(false);
+            }
+            spare = spare.saturating_sub(bytes);
+            self.pieces.push(keys);
+            self.origins.push((self.batches.len() - 1, start));
+        }
+        Ok(true)
+    }
+
+    fn into_rows(self, entries: Vec<Entry>, batch_rows: usize) -> SendableRecordBatchStream {
+        self.headroom.free();
+        self.reserved.resize(self.buffers.memory_usage() + size_of_val(entries.as_slice()));
+        let schema = self.schema.clone();
+        let batches = stream::iter((0..entries.len()).step_by(batch_rows)).map(move |start| -> Result<RecordBatch> {
+            let _timer = self.metrics.elapsed_compute().timer();
+            let batch = self.gather(&entries[start..entries.len().min(start + batch_rows)])?;
+            let batch = if entries.len() > batch_rows { unshared(batch)? } else { batch };
+            Ok(batch.record_output(&self.metrics))
+        });
+        Box::pin(RecordBatchStreamAdapter::new(schema, batches))
+    }
+
+    fn gather(&self, entries: &[Entry]) -> Result<RecordBatch> {
+        let mut rows = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let (piece, row) = order::position(*entry);
+            let (batch, start) = self.origins[piece];
+            rows.push((batch, start + row));
+        }
+        let mut columns = Vec::with_capacity(self.schema.fields().len());
+        for column in 0..self.schema.fields().len() {
+            let parts: Vec<&dyn Array> = self.batches.iter().map(|batch| batch.column(column).as_ref()).collect();
+            columns.push(interleave(&parts, &rows)?);
+        }
+        // A single batch keeps its own fields, as in DataFusion's sort.
+        let schema = if let [only] = self.batches.as_slice() { only.schema() } else { self.schema.clone() };
+        Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows.len())))?)
+    }
+}
+
+/// Copies the texts of rows that use less than half of their buffers. An operator above would count these buffers with each batch.
+pub(crate) fn unshared(batch: RecordBatch) -> Result<RecordBatch> {
+    Ok(if 2 * bytes_of_rows(&batch) < get_record_batch_memory_size(&batch) { compact(&batch)? } else { batch })
+}
+
+pub(crate) fn check_cancelled() -> Result<()> {
+    quire_kit::cancel::check().map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,88 @@
+//! Normalized keys, in Arrow's row format: their bytes compare as the rows do, and no key is a proper prefix of another.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::buffer::{OffsetBuffer, ScalarBuffer};
+use arrow::datatypes::Schema;
+use arrow::row::{RowConverter, SortField};
+use datafusion::common::Result;
+use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
+use quire_types::bytes_of;
+
+/// The keys of a batch are encoded before they are counted, and views of one long text would each become a copy of it.
+const ENCODED_BYTES_MAX: usize = 16 << 20;
+
+/// Whether the values are no arrays or rows. DataFusion's operators disagree on how the NULLs within those compare.
+pub(crate) fn is_flat(value: &Arc<dyn PhysicalExpr>, schema: &Schema) -> bool {
+    value.data_type(schema).is_ok_and(|ty| !ty.is_nested())
+}
+
+pub(crate) struct Encoder {
+    order: Vec<PhysicalSortExpr>,
+    /// The first batch gives it its types.
+    converter: Option<RowConverter>,
+}
+
+impl Encoder {
+    pub(crate) fn new(order: Vec<PhysicalSortExpr>) -> Encoder {
+        Encoder { order, converter: None }
+    }
+
+    /// `None` if the keys are too long.
+    pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<Option<Keys>> {
+        if self.order.is_empty() {
+            return Ok(Some(Keys { offsets: OffsetBuffer::new_zeroed(batch.num_rows()), bytes: Vec::<u8>::new().into() }));
+        }
+        let (mut columns, mut fields) = (vec![], vec![]);
+        for key in &self.order {
+            let column = key.expr.evaluate(batch)?.into_array(batch.num_rows())?;
+            fields.push(SortField::new_with_options(column.data_type().clone(), key.options));
+            columns.push(column);
+        }
+        if columns.iter().map(bytes_of).sum::<usize>() > ENCODED_BYTES_MAX {
+            return Ok(None);
+        }
+        let converter = match &mut self.converter {
+            Some(converter) => converter,
+            none => none.insert(RowConverter::new(fields)?),
+        };
+        let (offsets, bytes, _) = converter.convert_columns(&columns)?.try_into_binary()?.into_parts();
+        Ok(Some(Keys { offsets, bytes: bytes.into() }))
+    }
+}
+
+/// The keys of consecutive rows.
+pub(crate) struct Keys {
+    offsets: OffsetBuffer<i32>,
+    bytes: ScalarBuffer<u8>,
+}
+
+impl Keys {
+    pub(super) fn rows(&self) -> usize {
+        self.offsets.len() - 1
+    }
+
+    pub(super) fn size(&self) -> usize {
+        size_of::<Keys>() + self.offsets.inner().inner().capacity() + self.bytes.inner().capacity()
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, row: usize) -> &[u8] {
+        &self.bytes[self.offsets[row] as usize..self.offsets[row + 1] as usize]
+    }
+
+    /// Up to `count` bytes of a key from `depth` on, fewer than 16, as the high bytes of a number whose other bytes are zero.
+    #[inline]
+    pub(super) fn word(&self, row: usize, depth: usize, count: usize) -> u128 {
+        let start = self.offsets[row] as usize + depth;
+        let count = count.min(self.offsets[row + 1] as usize - start);
+        let rest = &self.bytes[start..];
+        let mut word = [0; 16];
+        match rest.first_chunk::<16>() {
+            Some(bytes) => word = *bytes,
+            None => word[..rest.len()].copy_from_slice(rest),
+        }
+        u128::from_be_bytes(word) & !(u128::MAX >> (8 * count))
+    }
+}

@@ -1,0 +1,25 @@
+//! DataFusion's sort, which spills, over a stream that has begun already.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::execution::TaskContext;
+use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
+
+/// The sort's own metrics become part of `metrics`.
+pub(super) fn sorted(
+    rows: SendableRecordBatchStream,
+    order: LexOrdering,
+    context: Arc<TaskContext>,
+    metrics: &ExecutionPlanMetricsSet,
+) -> Result<SendableRecordBatchStream> {
+    let sort = SortExec::new(order, crate::given_rows::given_rows(rows)?);
+    let rows = sort.execute(0, context)?;
+    for metric in sort.metrics().unwrap_or_default() {
+        metrics.register(metric);
+    }
+    Ok(rows)
+}

@@ -1,0 +1,153 @@
+//! Windows and top rows beside DataFusion's operators.
+#![allow(clippy::unwrap_used)]
+
+use datafusion::datasource::MemTable;
+use datafusion::prelude::{SessionConfig, SessionContext};
+use proptest::collection::vec;
+use proptest::prelude::any;
+use proptest::sample::select;
+
+use super::*;
+use crate::sort::tests::{all, cases, context, seeds, stream_of, table};
+
+const PARTITIONS: &[&str] = &["", "PARTITION BY g", "PARTITION BY t", "PARTITION BY g, f"];
+const ORDERS: &[&str] = &["i", "d DESC", "i DESC NULLS LAST, d", "id"];
+const FRAMES: &[&str] = &[
+    "RANGE UNBOUNDED PRECEDING",
+    "RANGE CURRENT ROW",
+    "RANGE BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING",
+    "GROUPS UNBOUNDED PRECEDING",
+    "ROWS UNBOUNDED PRECEDING",
+    "ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING",
+    "ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING",
+    "ROWS BETWEEN UNBOUNDED PRECEDING AND 3 FOLLOWING",
+    "ROWS BETWEEN 7 PRECEDING AND 2 PRECEDING",
+    "ROWS BETWEEN 2 PRECEDING AND 1 FOLLOWING",
+    "ROWS BETWEEN 2 FOLLOWING AND 6 FOLLOWING",
+    "ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING",
+];
+const CALLS: &[&str] = &[
+    "row_number()",
+    "rank()",
+    "dense_rank()",
+    "lag(t)",
+    "lag(i, 5, 9)",
+    "lag(d, -2)",
+    "lead(f, 3)",
+    "lead(i, 0)",
+    "first_value(t)",
+    "last_value(d)",
+    "count(1)",
+    "count(t)",
+    "sum(i)",
+    "sum(d)",
+    "min(g)",
+    "min(d)",
+    "max(i)",
+    "max(id)",
+];
+
+fn overflow() -> DataFusionError {
+    DataFusionError::Execution("the sum overflows".into())
+}
+
+async fn plan(batches: &[RecordBatch], sql: &str) -> Arc<dyn ExecutionPlan> {
+    let session = SessionContext::new_with_config(SessionConfig::new().with_target_partitions(1));
+    session.register_table("r", Arc::new(MemTable::try_new(batches[0].schema(), vec![batches.to_vec()]).unwrap())).unwrap();
+    let query = Box::pin(session.sql(sql)).await.unwrap();
+    Box::pin(query.create_physical_plan()).await.unwrap()
+}
+
+/// The topmost window operator for a select list. Its input has all columns.
+async fn operator(batches: &[RecordBatch], list: &str) -> Arc<dyn ExecutionPlan> {
+    let mut node = plan(batches, &format!("SELECT *, {list} FROM r")).await;
+    while !node.name().ends_with("WindowAggExec") {
+        node = node.children()[0].clone();
+    }
+    node
+}
+
+async fn ours(operator: &Arc<dyn ExecutionPlan>, batch_rows: usize, memory_bytes: usize) -> Result<RecordBatch> {
+    let rows = theirs(operator.children()[0]).await;
+    let batch = |start: usize| rows.slice(start, batch_rows.min(rows.num_rows() - start));
+    let input = stream_of((0..rows.num_rows()).step_by(batch_rows).map(batch).collect());
+    let window = Window::of(operator.as_ref(), overflow).unwrap();
+    all(window.run(input, 0, context(batch_rows, memory_bytes), &ExecutionPlanMetricsSet::new())).await
+}
+
+async fn theirs(operator: &Arc<dyn ExecutionPlan>) -> RecordBatch {
+    all(operator.execute(0, context(8192, 1 << 30)).unwrap()).await.unwrap()
+}
+
+#[tokio::test]
+async fn results_are_datafusions() {
+    let calls = vec((select(CALLS), select(FRAMES)), 1..6);
+    let strategy = (vec(any::<u64>(), 2..60), select(PARTITIONS), select(ORDERS), calls, 1..12usize);
+    for (seeds, partition, order, calls, batch_rows) in cases(100, strategy) {
+        let call = |(at, (call, frame)): (usize, &(&str, &str))| format!("{call} OVER ({partition} ORDER BY {order} {frame}) AS c{at}");
+        let list = calls.iter().enumerate().map(call).collect::<Vec<_>>().join(", ");
+        let operator = operator(&table(&seeds, 60), &list).await;
+        assert_eq!(ours(&operator, batch_rows, 1 << 30).await.unwrap(), theirs(&operator).await, "{list} in batches of {batch_rows}");
+    }
+}
+
+/// DataFusion sorts once for both windows, and reverses the second.
+#[tokio::test]
+async fn results_of_reversed_windows_are_datafusions() {
+    for call in ["lag(t, 2)", "lead(t)", "first_value(t)", "last_value(t)", "sum(i)"] {
+        let list = format!("{call} OVER (ORDER BY id ROWS 3 PRECEDING) AS a, {call} OVER (ORDER BY id DESC ROWS 3 PRECEDING) AS b");
+        let operator = operator(&table(&seeds(30), 30), &list).await;
+        assert_eq!(ours(&operator, 4, 1 << 30).await.unwrap(), theirs(&operator).await, "{list}");
+    }
+}
+
+#[tokio::test]
+async fn other_calls_stay_datafusions() {
+    for list in [
+        "sum(i) FILTER (WHERE g = 0) OVER ()",
+        "count(i) FILTER (WHERE g = 0) OVER (ORDER BY id ROWS 1 PRECEDING)",
+        "count(DISTINCT i) OVER ()",
+        "lag(i) IGNORE NULLS OVER (ORDER BY id)",
+        "sum(i) OVER (ORDER BY id RANGE 1 PRECEDING)",
+        "sum(f) OVER ()",
+    ] {
+        assert!(Window::of(operator(&table(&seeds(5), 5), list).await.as_ref(), overflow).is_none(), "{list}");
+    }
+}
+
+#[tokio::test]
+async fn a_sum_that_overflows_fails() {
+    let list = format!("sum(CAST('{}' AS decimal(38, 0))) OVER (ORDER BY id)", "9".repeat(38));
+    let operator = operator(&table(&seeds(2), 2), &list).await;
+    assert_eq!(ours(&operator, 2, 1 << 30).await.unwrap_err().to_string(), overflow().to_string());
+}
+
+#[tokio::test]
+async fn only_the_rows_that_frames_reach_take_memory() {
+    let batches = table(&seeds(5000), 5000);
+    for (call, fits) in [("row_number()", true), ("sum(d)", true), ("first_value(d)", true), ("lag(d, 70)", true), ("lag(d, 4000)", false)]
+    {
+        let operator = operator(&batches, &format!("{call} OVER (ORDER BY id)")).await;
+        match ours(&operator, 50, 32 << 10).await {
+            Ok(rows) => assert!(fits && rows.num_rows() == 5000, "{call}"),
+            Err(error) => assert!(!fits && matches!(error, DataFusionError::ResourcesExhausted(_)), "{call}: {error}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn pruning_keeps_the_top_rows() {
+    let strategy = (vec(any::<u64>(), 2..150), select(PARTITIONS), select(ORDERS), 1..5usize, select(vec![20_000usize, 1 << 30]));
+    let mut dropped = 0;
+    for (seeds, partition, order, count, memory_bytes) in cases(30, strategy) {
+        let (batches, rank) = (table(&seeds, 10), format!("rank() OVER ({partition} ORDER BY {order}) AS n"));
+        let window = Window::of(operator(&batches, &rank).await.as_ref(), overflow).unwrap();
+        assert!(Top::of(&window, 0, count).is_none());
+        let top = Top::of(&window, batches[0].num_columns(), count).unwrap();
+        let kept = all(top.run(stream_of(batches.clone()), 0, &context(10, memory_bytes), &ExecutionPlanMetricsSet::new())).await.unwrap();
+        dropped += seeds.len() - kept.num_rows();
+        let sql = format!("SELECT * FROM (SELECT id, {rank} FROM r) WHERE n <= {count} ORDER BY id");
+        assert_eq!(theirs(&plan(&[kept], &sql).await).await, theirs(&plan(&batches, &sql).await).await, "{sql}");
+    }
+    assert!(dropped > 100, "{dropped}");
+}

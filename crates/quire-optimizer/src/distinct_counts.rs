@@ -1,0 +1,110 @@
+//! `count(DISTINCT x)` and `sum(DISTINCT x)` become two groupings: the first by the keys and `x`, the second by the keys.
+//!
+//! One table of groups then replaces a set of values for each group. The other calls are [split](crate::eager_aggregation::split) between
+//! both steps. DataFusion's `single_distinct_aggregation_to_group_by` leaves out plain counts, FILTER and aliased calls.
+//! An aggregate whose DISTINCT calls have different arguments stays as it is. So does one with grouping sets, whose coarser groups
+//! would meet a value more than once.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, Result};
+use datafusion::logical_expr::expr::{AggregateFunction, Alias};
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan};
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+
+use crate::eager_aggregation::rows_min;
+use crate::eager_aggregation::split::{self, Late, Split, as_states, call_of, interned, is_bytewise, unaliased};
+use crate::rule::{contains, enabled, everywhere};
+use crate::{Estimator, TableStatistics, with_true_dependencies};
+
+/// The computed keys of the first grouping have this name, with a number.
+const KEY: &str = "quire:distinct_";
+
+/// The rule: `SET quire.eager_aggregation` switches it.
+#[derive(Debug)]
+pub(crate) struct DistinctCounts {
+    estimator: Estimator,
+}
+
+impl DistinctCounts {
+    pub(crate) fn new(tables: Arc<dyn TableStatistics>) -> DistinctCounts {
+        DistinctCounts { estimator: Estimator::new(tables) }
+    }
+}
+
+impl OptimizerRule for DistinctCounts {
+    fn name(&self) -> &str {
+        "distinct_counts"
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        if !contains(&plan, |node| candidate(node).is_some()) || !enabled(config, |options| options.eager_aggregation) {
+            return Ok(Transformed::no(plan));
+        }
+        // A rewritten aggregate hands its schema to a projection, where no later rule would look for an untrue dependency.
+        everywhere(with_true_dependencies(plan)?, &|node| match candidate(node) {
+            Some((aggregate, value)) if self.estimator.estimate(&aggregate.input).rows >= rows_min(config) => {
+                in_two_steps(aggregate, value)
+            }
+            _ => Ok(None),
+        })
+    }
+}
+
+fn distinct_call(expr: &Expr) -> Option<&AggregateFunction> {
+    match unaliased(expr) {
+        Expr::AggregateFunction(call) if call.params.distinct => Some(call),
+        _ => None,
+    }
+}
+
+/// An aggregate whose DISTINCT calls have no FILTER and all the same argument, and that argument.
+fn candidate(node: &LogicalPlan) -> Option<(&Aggregate, &Expr)> {
+    let LogicalPlan::Aggregate(aggregate) = node else { return None };
+    let calls = || aggregate.aggr_expr.iter().filter_map(distinct_call);
+    let arguments = &calls().next()?.params.args;
+    calls().all(|call| call.params.filter.is_none() && call.params.args == *arguments).then_some((aggregate, arguments.first()?))
+}
+
+fn in_two_steps(aggregate: &Aggregate, value: &Expr) -> Result<Option<LogicalPlan>> {
+    let Some(calls) = split::calls(aggregate)? else { return Ok(None) };
+    let schema = aggregate.input.schema().as_ref();
+    for key in &aggregate.group_expr {
+        if matches!(key, Expr::GroupingSet(_)) || !is_bytewise(&key.to_field(schema)?.1) {
+            return Ok(None);
+        }
+    }
+    let mut keys = vec![];
+    let mut key_column = |key: Expr| -> Result<Expr> {
+        let key = match key {
+            // One column may be named with and without its table.
+            Expr::Column(column) => Expr::Column(Column::from(schema.qualified_field_from_column(&column)?)),
+            computed => computed,
+        };
+        let number = interned(&mut keys, key);
+        let (relation, name) = named(number, keys[number].clone()).qualified_name();
+        Ok(Expr::Column(Column::new(relation, name)))
+    };
+    let final_keys = aggregate.group_expr.iter().cloned().map(&mut key_column).collect::<Result<Vec<_>>>()?;
+    let value = key_column(value.clone())?;
+    let mut split = Split::new(&calls, Late::default(), schema)?;
+    for call in &mut split.finals {
+        if let Some(function) = distinct_call(call).map(|call| call.func.clone()) {
+            *call = call_of(function, value.clone());
+        }
+    }
+    let keys = keys.into_iter().enumerate().map(|(number, key)| named(number, key)).collect();
+    let first = Aggregate::try_new(aggregate.input.clone(), keys, as_states(&split.partials))?;
+    split.finished(split.grouped(LogicalPlan::Aggregate(first), final_keys)?, aggregate).map(Some)
+}
+
+/// A key of the first grouping. A column keeps its name, by which running filters pass, and an alias keeps its metadata.
+fn named(number: usize, key: Expr) -> Expr {
+    let name = format!("{KEY}{number}");
+    match key {
+        Expr::Column(_) => key,
+        Expr::Alias(alias) => Expr::Alias(Alias { relation: None, name, ..alias }),
+        computed => computed.alias(name),
+    }
+}

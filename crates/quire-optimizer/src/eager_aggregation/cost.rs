@@ -1,0 +1,166 @@
+//! Estimates what a partial aggregate saves and what it costs, in nanoseconds.
+//!
+//! A join's running filter removes rows without a partner already in the scan of its larger side. It passes a partial aggregate and drops
+//! whole groups there, so it lowers the number of rows but not the rows per group. The filter is lost where the groups become the smaller side.
+
+use arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{JoinType, Result, ScalarValue};
+use datafusion::logical_expr::{Expr, ExprSchemable, Join, LogicalPlan};
+use quire_walk::Walk;
+
+use super::partial::Partial;
+use crate::estimate::{ROWS_MAX, column_of, contained, damped};
+use crate::{ColumnEstimate, Estimate, Estimator};
+
+/// A row finds its group in an array if it has one or two integer keys with a small range, and otherwise in a hash table.
+const DENSE_ROW_NS: f64 = 4.0;
+const HASHED_ROW_NS: f64 = 12.0;
+/// An array with more slots misses the cache as a hash table does.
+const DENSE_SLOTS_MAX: f64 = 1e6;
+/// A text key is hashed and compared for each row.
+const TEXT_KEY_NS: f64 = 12.0;
+/// A new group is stored, merged across partitions and emitted.
+const GROUP_NS: f64 = 40.0;
+/// Each node of a call's expression makes one pass over a column.
+const EXPRESSION_NS: f64 = 1.0;
+/// A join looks each row up and copies its columns.
+const JOIN_ROW_NS: f64 = 15.0;
+const JOIN_COLUMN_NS: f64 = 5.0;
+/// A row that no running filter removes any more is decoded and passes the operators below the partial aggregate.
+const UNFILTERED_ROW_NS: f64 = 30.0;
+
+/// With more groups per row, a small error in the distinct counts would leave nothing saved.
+const GROUPS_PER_ROW_MAX: f64 = 0.6;
+/// The saving must be so many times the cost: estimates are not better than that.
+const MARGIN: f64 = 1.5;
+
+/// A plan with the estimate of each node.
+pub(super) struct Estimated<'a> {
+    pub(super) plan: &'a LogicalPlan,
+    pub(super) inputs: Vec<Estimated<'a>>,
+    /// The most rows that this node or one below it gives.
+    pub(super) rows_max: f64,
+    estimate: Estimate,
+}
+
+impl<'a> Estimated<'a> {
+    pub(super) fn new(plan: &'a LogicalPlan, estimator: &Estimator) -> Estimated<'a> {
+        let inputs: Vec<_> = plan.inputs().into_iter().map(|input| Estimated::new(input, estimator)).collect();
+        let estimate = estimator.of_inputs(plan, inputs.iter().map(|input| input.estimate.clone()).collect());
+        let rows_max = inputs.iter().map(|input| input.rows_max).fold(estimate.rows, f64::max);
+        Estimated { plan, inputs, rows_max, estimate }
+    }
+
+    fn column(&self, expr: &Expr) -> ColumnEstimate {
+        column_of(expr, self.plan.schema(), &self.estimate)
+    }
+}
+
+/// The operators above some node, up to the final aggregate, as they run without a partial aggregate.
+#[derive(Clone)]
+pub(super) struct Above {
+    /// A partial aggregate must get at least so many rows.
+    pub(super) rows_min: f64,
+    /// The part of their time that is proportional to the node's rows.
+    time_ns: f64,
+    filters: Vec<RunningFilter>,
+}
+
+#[derive(Clone)]
+struct RunningFilter {
+    /// The share of rows that pass.
+    selectivity: f64,
+    /// Rows of the build side per row of the probe side. The sides swap if the probe side shrinks to this share.
+    build_share: f64,
+}
+
+impl Above {
+    /// The final aggregate alone.
+    pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &Estimated<'_>, rows_min: f64) -> Result<Above> {
+        let mut columns = vec![];
+        for key in keys {
+            columns.push((key.get_type(input.plan.schema().as_ref())?, input.column(key)));
+        }
+        Ok(Above { rows_min, time_ns: input.estimate.rows * row_ns(&columns, calls)?, filters: vec![] })
+    }
+
+    /// The operators above the input number `side` of `node`, which is this `join` and gives the columns of `partial`.
+    pub(super) fn with_join(&self, join: &Join, node: &Estimated<'_>, side: usize, partial: &Partial) -> Above {
+        let (own, other) = (&node.inputs[side], &node.inputs[1 - side]);
+        let drops_unmatched = matches!(
+            (join.join_type, side),
+            (JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi, _) | (JoinType::Left, 1) | (JoinType::Right, 0)
+        );
+        let mut above = self.clone();
+        if drops_unmatched && !join.on.is_empty() && other.estimate.rows < own.estimate.rows {
+            let keys = join.on.iter().map(|(left, right)| if side == 0 { (left, right) } else { (right, left) });
+            let distinct: Vec<_> = keys.map(|(key, other_key)| (own.column(key).distinct, other.column(other_key).distinct)).collect();
+            let selectivity = contained(&distinct, other.estimate.rows, 1.0);
+            above.filters.push(RunningFilter { selectivity, build_share: other.estimate.rows / own.estimate.rows });
+        }
+        let (rows_in, rows_out) = (own.estimate.rows * above.passing(1.0), node.estimate.rows * self.passing(1.0));
+        above.time_ns +=
+            rows_in.max(rows_out) * JOIN_ROW_NS + rows_out * (partial.keys.len() + partial.calls.len()) as f64 * JOIN_COLUMN_NS;
+        above
+    }
+
+    /// The share of the node's rows that pass the running filters, if the node's estimate shrinks to the share `shrunk`.
+    fn passing(&self, shrunk: f64) -> f64 {
+        self.filters.iter().filter(|filter| filter.build_share < shrunk).map(|filter| filter.selectivity).product()
+    }
+
+    /// What `partial` saves right above `input`, if it is possible there and clearly pays.
+    pub(super) fn gain(&self, partial: &Partial, input: &Estimated<'_>) -> Result<Option<f64>> {
+        let (schema, rows) = (input.plan.schema(), input.estimate.rows);
+        let rows_before = rows * self.passing(1.0);
+        if rows_before < self.rows_min || !partial.can_group(schema) {
+            return Ok(None);
+        }
+        let keys: Vec<_> =
+            partial.keys.iter().map(|key| (schema.field(*key).data_type().clone(), input.estimate.columns[*key].clone())).collect();
+        let values: Vec<f64> = keys.iter().map(|(_, key)| key.distinct + if key.nulls > 0.0 { 1.0 } else { 0.0 }).collect();
+        let groups_per_row = groups(&values, rows) / rows;
+        // Build sides are chosen by the estimator, which damps the product.
+        let rows_after = rows * self.passing(damped(values) / rows);
+        let grouping = rows_after * (row_ns(&keys, &partial.calls)? + groups_per_row * GROUP_NS);
+        let cost = grouping + (rows_after - rows_before) * UNFILTERED_ROW_NS;
+        let saving = self.time_ns * (1.0 - groups_per_row);
+        Ok((groups_per_row <= GROUPS_PER_ROW_MAX && saving >= cost * MARGIN).then_some(saving - cost))
+    }
+}
+
+/// How many combinations of independent columns, with so many values each, occur in so many rows (Cardenas 1975). Correlated columns have
+/// fewer, so this errs against the partial aggregate.
+fn groups(values: &[f64], rows: f64) -> f64 {
+    let combinations = values.iter().product::<f64>().min(ROWS_MAX);
+    let occupied = -combinations * (-rows / combinations).exp_m1();
+    values.iter().copied().fold(occupied, f64::max)
+}
+
+/// The time in which an aggregate takes up one row.
+fn row_ns(keys: &[(DataType, ColumnEstimate)], calls: &[Expr]) -> Result<f64> {
+    let slots: Option<f64> = keys.iter().map(|(_, key)| Some(integer(key.max.as_ref()?)? - integer(key.min.as_ref()?)? + 1.0)).product();
+    let texts = keys.iter().filter(|(ty, _)| !ty.is_primitive() && *ty != DataType::Boolean).count();
+    let mut time = match keys.len() {
+        0 => 0.0,
+        1 | 2 if slots.is_some_and(|slots| slots <= DENSE_SLOTS_MAX) => DENSE_ROW_NS,
+        _ => HASHED_ROW_NS + texts as f64 * TEXT_KEY_NS,
+    };
+    for call in calls {
+        call.apply(|_| {
+            time += EXPRESSION_NS;
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+    }
+    Ok(time)
+}
+
+fn integer(value: &ScalarValue) -> Option<f64> {
+    match value {
+        ScalarValue::Int16(value) => value.map(f64::from),
+        ScalarValue::Int32(value) | ScalarValue::Date32(value) => value.map(f64::from),
+        ScalarValue::Int64(value) => value.map(|value| value as f64),
+        _ => None,
+    }
+}

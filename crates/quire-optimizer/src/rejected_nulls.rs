@@ -1,0 +1,62 @@
+//! Null rejection: the columns that cannot be NULL in a row for which a condition is true.
+
+use datafusion::common::{Column, NullEquality};
+use datafusion::logical_expr::{BinaryExpr, Expr, Join, Operator};
+
+use crate::shape::{Input, resolve};
+
+/// Checked arithmetic is planned as calls of these functions, which do not declare that they are strict.
+const ARITHMETIC: [&str; 4] = ["quire_add", "quire_subtract", "quire_multiply", "quire_divide"];
+
+/// The columns whose NULL makes a condition false or NULL.
+pub(crate) fn rejected_by(condition: &Expr) -> Vec<&Column> {
+    match condition {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => [rejected_by(left), rejected_by(right)].concat(),
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
+            let by_right = rejected_by(right);
+            rejected_by(left).into_iter().filter(|column| by_right.contains(column)).collect()
+        }
+        Expr::IsNotNull(value) | Expr::IsTrue(value) | Expr::IsFalse(value) => strict_in(value),
+        value => strict_in(value),
+    }
+}
+
+/// The columns whose NULL makes a value NULL.
+fn strict_in(value: &Expr) -> Vec<&Column> {
+    use Operator as Op;
+    match value {
+        Expr::Column(column) => vec![column],
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if op.is_numerical_operators() || matches!(op, Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq) =>
+        {
+            [strict_in(left), strict_in(right)].concat()
+        }
+        Expr::Not(operand) | Expr::Negative(operand) => strict_in(operand),
+        Expr::Cast(cast) => strict_in(&cast.expr),
+        Expr::Like(like) => strict_in(&like.expr),
+        Expr::InList(among) if !among.list.is_empty() => strict_in(&among.expr),
+        Expr::ScalarFunction(call) if call.func.is_strict() || ARITHMETIC.contains(&call.name()) => {
+            call.args.iter().flat_map(strict_in).collect()
+        }
+        _ => vec![],
+    }
+}
+
+/// The positions of one input's columns that are not NULL in any match of a join.
+pub(crate) fn rejected_in_matches(join: &Join, side: Input) -> Vec<usize> {
+    // For NOT IN a NULL counts as a match.
+    if join.null_aware {
+        return vec![];
+    }
+    let mut columns: Vec<&Column> = join.filter.iter().flat_map(rejected_by).collect();
+    if join.null_equality == NullEquality::NullEqualsNothing {
+        columns.extend(join.on.iter().flat_map(|(left, right)| strict_in(if side == Input::Left { left } else { right })));
+    }
+    columns.into_iter().filter_map(|column| position_in(join, side, column)).collect()
+}
+
+/// A column's position in one input of a join. `None` also if the name could mean a column of the other input.
+pub(crate) fn position_in(join: &Join, side: Input, column: &Column) -> Option<usize> {
+    let (own, other) = if side == Input::Left { (&join.left, &join.right) } else { (&join.right, &join.left) };
+    resolve(column, own.schema()).filter(|_| other.schema().maybe_index_of_column(column).is_none())
+}

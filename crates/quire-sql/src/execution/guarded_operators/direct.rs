@@ -1,0 +1,92 @@
+//! The sorts and windows of quire-operators, which run in place of DataFusion's under `quire.direct_windows`.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::execution::TaskContext;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
+use quire_functions::functions::sum_overflow;
+use quire_operators::sort::Sort;
+use quire_operators::window::{Top, Window};
+
+use super::changed_input::with_inputs;
+use super::long_limits;
+
+/// Whether an operator may be replaced.
+#[derive(Clone)]
+pub(super) enum Direct {
+    Off,
+    /// A sort may have a filter for its input: see `top_rows`.
+    On(Option<Top>),
+}
+
+/// What runs for a sort or a window that quire-operators supports.
+pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &Direct) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    let Direct::On(top) = direct else { return Ok(None) };
+    if let Some(limit) = long_limits::of(operator.as_ref()) {
+        let sort = of(limit.children()[0], direct)?;
+        return sort.map(|sort| with_inputs(&limit, vec![sort])).transpose();
+    }
+    let kernel = match (Sort::of(operator.as_ref())?, Window::of(operator.as_ref(), sum_overflow)) {
+        (Some(sort), _) => Kernel::Sort(sort, top.clone()),
+        (_, Some(window)) => Kernel::Window(window),
+        (None, None) => return Ok(None),
+    };
+    let (input, properties) = (operator.children()[0].clone(), operator.properties().clone());
+    Ok(Some(Arc::new(DirectExec { input, properties, kernel, metrics: ExecutionPlanMetricsSet::new() })))
+}
+
+#[derive(Clone, Debug)]
+enum Kernel {
+    Sort(Sort, Option<Top>),
+    Window(Window),
+}
+
+#[derive(Clone, Debug)]
+struct DirectExec {
+    input: Arc<dyn ExecutionPlan>,
+    properties: Arc<PlanProperties>,
+    kernel: Kernel,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl DirectExec {
+    fn over(&self, input: Arc<dyn ExecutionPlan>) -> Result<DirectExec> {
+        Ok(DirectExec { input, metrics: ExecutionPlanMetricsSet::new(), ..self.clone() })
+    }
+}
+
+impl DisplayAs for DirectExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for DirectExec {
+    quire_optimizer::has_one_input!("DirectExec");
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (rows, metrics) = (self.input.execute(partition, context.clone())?, &self.metrics);
+        Ok(match &self.kernel {
+            Kernel::Sort(sort, Some(top)) => sort.run(top.run(rows, partition, &context, metrics), partition, context, metrics),
+            Kernel::Sort(sort, None) => sort.run(rows, partition, context, metrics),
+            Kernel::Window(window) => window.run(rows, partition, context, metrics),
+        })
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}
