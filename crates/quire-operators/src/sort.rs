@@ -152,15 +152,20 @@ impl Held {
     }
 
     fn gather(&self, entries: &[Entry]) -> Result<RecordBatch> {
-        let mut rows = Vec::with_capacity(entries.len());
+        // `interleave` looks at each array that it is given. Were it given all batches, time would grow with the square of their number.
+        let (mut rows, mut used, mut numbers) = (Vec::with_capacity(entries.len()), vec![], foldhash::HashMap::default());
         for entry in entries {
             let (piece, row) = order::position(*entry);
             let (batch, start) = self.origins[piece];
-            rows.push((batch, start + row));
+            let number = *numbers.entry(batch).or_insert(used.len());
+            if number == used.len() {
+                used.push(&self.batches[batch]);
+            }
+            rows.push((number, start + row));
         }
         let mut columns = Vec::with_capacity(self.schema.fields().len());
         for column in 0..self.schema.fields().len() {
-            let parts: Vec<&dyn Array> = self.batches.iter().map(|batch| batch.column(column).as_ref()).collect();
+            let parts: Vec<&dyn Array> = used.iter().map(|batch| batch.column(column).as_ref()).collect();
             columns.push(interleave(&parts, &rows)?);
         }
         // A single batch keeps its own fields, as in DataFusion's sort.
