@@ -26,7 +26,9 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-scan", 2, &["quire-kit", "quire-segment", "quire-vector"]),
     ("quire-operators", 2, &["quire-kit", "quire-segment", "quire-vector", "quire-walk"]),
     ("quire-optimizer", 2, &["quire-walk"]),
-    ("quire-functions", 2, &["quire-kit"]),
+    ("quire-error", 1, &["quire-kit"]),
+    ("quire-binder", 2, &["quire-error", "quire-kit"]),
+    ("quire-functions", 2, &["quire-error", "quire-kit"]),
     ("quire-walk", 1, &[]),
     ("quire-client", 2, &["quire-kit", "quire-link", "quire-proto"]),
     (
@@ -49,6 +51,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
         "quire-sql",
         4,
         &[
+            "quire-binder",
             "quire-distributed",
             "quire-kit",
             "quire-link",
@@ -96,7 +99,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 /// (dependency, the crates that may name it).
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"]),
-    ("sqlparser", &["quire-sql"]),
+    ("sqlparser", &["quire-error", "quire-binder"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),
     ("object_store", &["quire-objects", "quire-import"]),
@@ -147,15 +150,32 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("execution", &["base"]),
     ("table", &["execution", "base"]),
     ("transaction", &["table", "execution", "names", "syntax", "postgres", "base"]),
-    ("planner", &["transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("pg_catalog", &["planner", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("dml", &["pg_catalog", "planner", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("ddl", &["dml", "pg_catalog", "planner", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("session", &["ddl", "dml", "pg_catalog", "planner", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
+    ("lower", &["transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
+    ("planner", &["lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
+    ("pg_catalog", &["planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
+    ("dml", &["pg_catalog", "planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
+    ("ddl", &["dml", "pg_catalog", "planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
+    (
+        "session",
+        &["ddl", "dml", "pg_catalog", "planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"],
+    ),
 ];
 
-/// Files of quire-sql that may use each other in one circle: whoever reads one of them needs the others.
+/// Files of a crate that may use each other in one circle: whoever reads one of them needs the others.
 const CIRCLE_MAX: usize = 10;
+
+/// The ways into DataFusion's own SQL front end, whose rules for names and types are not PostgreSQL's.
+const OTHER_FRONT_END: &[&str] = &[
+    "SqlToRel",
+    "statement_to_plan",
+    "create_logical_plan",
+    "create_logical_expr",
+    "create_logical_expr_from_sql_expr",
+    "parse_sql_expr",
+    "sql_with_options",
+    "ExprPlanner",
+    "RelationPlanner",
+];
 
 /// One package of the workspace.
 struct Package {
@@ -322,8 +342,12 @@ fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec
 
 /// A reader of one file of such a circle is sent to all others.
 #[test]
-fn few_files_of_quire_sql_need_each_other() -> Result<()> {
-    let inside = "crates/quire-sql/src/";
+fn few_files_need_each_other() -> Result<()> {
+    check_circles("crates/quire-sql/src/")?;
+    check_circles("crates/quire-functions/src/")
+}
+
+fn check_circles(inside: &str) -> Result<()> {
     let files = files()?;
     let mut modules: BTreeMap<Vec<&str>, &str> = BTreeMap::new();
     for (path, text) in &files {
@@ -343,7 +367,7 @@ fn few_files_of_quire_sql_need_each_other() -> Result<()> {
         });
         uses.push(found.collect());
     }
-    ensure!(uses.iter().map(BTreeSet::len).sum::<usize>() > 1000, "the files name hardly any others");
+    ensure!(uses.iter().map(BTreeSet::len).sum::<usize>() > 2 * all.len(), "the files name hardly any others");
     let reached = |from: usize| {
         let (mut reached, mut open) = (BTreeSet::new(), vec![from]);
         while let Some(next) = open.pop() {
@@ -362,6 +386,23 @@ fn few_files_of_quire_sql_need_each_other() -> Result<()> {
     }
     ensure!(largest.len() <= CIRCLE_MAX, "{} files need each other: {}", largest.len(), largest.join(", "));
     Ok(())
+}
+
+#[test]
+fn only_the_binder_resolves_names_and_types() -> Result<()> {
+    let mut breaches = vec![];
+    for (path, text) in files()? {
+        let is_test = path.contains("tests") || path.ends_with("/fixture.rs");
+        if !path.starts_with("crates/") || !path.ends_with(".rs") || is_test {
+            continue;
+        }
+        for (number, line) in code(text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(&text)) {
+            if OTHER_FRONT_END.iter().any(|word| has_word(line, word)) || line.contains("context.sql(") {
+                breaches.push(format!("{path}:{number} uses DataFusion's SQL front end"));
+            }
+        }
+    }
+    none(&breaches)
 }
 
 #[test]

@@ -69,7 +69,7 @@ Limit
     let json = lines(&client, &format!("EXPLAIN (ANALYZE, BUFFERS, VERBOSE, FORMAT json) {query}")).await?.join("");
     let json: serde_json::Value = serde_json::from_str(&json)?;
     let (limit, join) = (&json[0]["Plan"], &json[0]["Plan"]["Plans"][0]["Plans"][0]["Plans"][0]);
-    ensure!(limit["Actual Rows"] == 1 && limit["Output"] == serde_json::json!(["city", "sold"]), "{json}");
+    ensure!(limit["Actual Rows"] == 1 && limit["Output"] == serde_json::json!(["city", "sum"]), "{json}");
     ensure!(join["Node Type"] == "Hash Join" && join["Join Type"] == "Inner" && join["Actual Rows"] == 13334, "{json}");
     ensure!(limit["Total Cost"].as_f64() > join["Total Cost"].as_f64() && join["Total Cost"].as_f64() > Some(0.0), "{json}");
     let scan = &join["Plans"][0];

@@ -5,7 +5,7 @@ use quire_tests::{paths, program};
 
 #[tokio::test]
 async fn pages_of_the_manual_are_as_the_program_prints_them() -> Result<()> {
-    for page in ["command-line", "settings"] {
+    for page in ["command-line", "missing-functions", "settings"] {
         let path = paths::package().join(format!("../docs/reference/{page}.md"));
         let kept = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let printed = program::run(&["generate", page]).await?.ok()?.out;

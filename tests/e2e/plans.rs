@@ -144,6 +144,8 @@ async fn a_kept_plan_ends_with_what_it_was_made_of() -> Result<()> {
     served.expect(all, "1|p1;2|p2", true).await?;
     // Definitions: also within a block, and back.
     served.client.batch_execute("ALTER TABLE parent ADD COLUMN more int DEFAULT 7").await?;
+    // It is another query now, whose plan is cached when it comes again.
+    served.expect(all, "1|p1|7;2|p2|7", false).await?;
     served.expect(all, "1|p1|7;2|p2|7", false).await?;
     served.expect(all, "1|p1|7;2|p2|7", true).await?;
     served.client.batch_execute("BEGIN; ALTER TABLE parent DROP COLUMN more").await?;
@@ -215,9 +217,9 @@ async fn no_plan_is_kept_of_what_depends_on_the_moment() -> Result<()> {
         "SELECT count(*) FROM child WHERE n > 0 AND now() > '2024-01-01'",
         "SELECT count(*) FROM child WHERE n > 0 AND current_date > date '2024-01-01'",
         "SELECT count(*) FROM child WHERE n > 0 AND timestamptz '2024-01-01' < 'now'",
-        "SELECT count(*) FROM child WHERE n > 0 AND 'today'::date > date '2024-01-01'",
+        "SELECT count(*) FROM child WHERE n > 0 AND 'today'::text::date > date '2024-01-01'",
         "SELECT count(*) FROM child WHERE n > 0 AND ('to' || 'day')::date > date '2024-01-01'",
-        "SELECT count(*) FROM child WHERE n > 0 AND date '2024-01-01' <> ANY('{today}'::date[])",
+        "SELECT count(*) FROM child WHERE n > 0 AND date '2024-01-01' <> ANY('{now}'::timestamp[])",
         "SELECT count(*) FROM (SELECT n, 'to' || 'day' AS d FROM child) AS s WHERE n > 0 AND d::date > date '2024-01-01'",
         "SELECT count(*) FROM child, passed WHERE n > 0 AND age > interval '1 day'",
         "SELECT count(*) FROM child, defined WHERE n > 0 AND one = 1",
@@ -481,9 +483,9 @@ async fn kept_operators_take_nothing_for_certain() -> Result<()> {
     served.quire.stop().await
 }
 
-/// What a statement takes and gives is found out once, for all that are like it.
+/// The binder alone finds out what a statement takes and gives.
 #[tokio::test]
-async fn a_statement_like_one_before_is_prepared_without_a_plan() -> Result<()> {
+async fn a_statement_is_prepared_without_a_plan() -> Result<()> {
     let mut served = Served::start().await?;
     let (first, other) = (served.quire.connect().await?, served.quire.connect().await?);
     let known = async |served: &mut Served| -> Result<u64> {
@@ -497,10 +499,10 @@ async fn a_statement_like_one_before_is_prepared_without_a_plan() -> Result<()> 
         Ok(parameters.chain(columns).collect::<Vec<_>>().join(", "))
     };
     let expected = "numeric, id int8, parent int8, n numeric";
-    for (client, sql, is_known) in [(&first, asked("10"), 0), (&other, asked("10"), 1), (&other, asked("2000"), 1)] {
+    for (client, sql) in [(&first, asked("10")), (&other, asked("10")), (&other, asked("2000"))] {
         let before = known(&mut served).await?;
         let found = columns(client, &sql).await?;
-        ensure!(found == expected && known(&mut served).await? - before == is_known, "{sql}: {found}");
+        ensure!(found == expected && known(&mut served).await? - before == 1, "{sql}: {found}");
     }
     // What stands in quotes may be no value.
     columns(&other, &asked("'7'")).await?;

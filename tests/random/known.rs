@@ -59,8 +59,6 @@ const GAPS: &[(&str, &[&str])] = &[
     ("nor before a RIGHT JOIN", &["not supported: 0A000 Physical plan does not support undecorrelated", "LATERAL", "RIGHT JOIN"]),
     ("nor read past one", &["refused: 42P01 missing FROM-clause", "LATERAL", "RIGHT JOIN"]),
     ("nor past a FULL JOIN", &["refused: 42P01 missing FROM-clause", "LATERAL", "FULL JOIN"]),
-    ("a varchar that is chosen in a subquery, an array or a set operation may be announced as a text", &["wrong type: 25 for 1043"]),
-    ("what extract gives of an infinite moment is no operand", &["not supported: 0A000 a computation with an infinite part"]),
     ("signs alone are no interval", &["refused: 22007 invalid input syntax for type interval", "to_char("]),
     ("a subquery that reads the row around it and calls random() runs by itself for each row", &["no answer in time", "random()"]),
     ("likewise with another volatile function", &["no answer in time", "gen_random_uuid()"]),
@@ -78,42 +76,10 @@ pub(crate) fn gap(text: &str) -> Option<&'static str> {
 type Defects = &'static [(&'static str, &'static [&'static str], &'static [&'static str])];
 
 /// Known defects of `every_type`.
-const OF_TYPES: Defects = &[
-    (
-        "what is computed of a char(n), or is an array of them, has other blanks at its end",
-        &["char(3)"],
-        &[
-            "array",
-            "coalesce(",
-            "greatest(",
-            "CASE",
-            "min(",
-            "max(",
-            "mode(",
-            "FROM (VALUES ({A}), (NULL)",
-            "INTERSECT",
-            "lag(v, 1, {a})",
-            "SELECT {a} UNION",
-            "FUNCTION",
-        ],
-    ),
-    (
-        "pg_typeof knows no domains, nor what coalesce gives",
-        &["varchar(5)", "uuid", "uuid[]", "mood[]", "posint", "oid", "name"],
-        &["pg_typeof"],
-    ),
-    ("an oid that is computed is a bigint", &["oid"], &["to_jsonb("]),
-    ("quote_literal takes a value as it is shown, not as it is cast", &["inet"], &["quote_literal("]),
-    ("no LIKE for bytes", &["bytea"], &["LIKE"]),
-    ("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("]),
-    ("an array that is a parameter is of its own kind in VALUES", &["uuid[]", "mood[]"], &["(VALUES ({A}), "]),
-];
+const OF_TYPES: Defects = &[("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("])];
 
 /// Those of `awkward_values`.
-const OF_AWKWARD: Defects = &[
-    ("no percentile of arrays", ARRAYS, &["percentile_disc("]),
-    ("ANY and ALL take no query that computes arrays", ARRAYS, &["ANY (SELECT v::", "ALL (SELECT v::"]),
-];
+const OF_AWKWARD: Defects = &[("no percentile of arrays", ARRAYS, &["percentile_disc("])];
 
 const ARRAYS: &[&str] = &["int4[]", "text[]", "numeric[]", "float8[]", "interval[]", "mood[]", "jsonb[]", "pair[]"];
 

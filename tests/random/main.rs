@@ -37,6 +37,7 @@ mod statements;
 mod tables;
 mod text;
 mod tree;
+mod type_matrix;
 mod unevaluated;
 
 use std::time::Duration;
@@ -88,6 +89,11 @@ async fn expressions() -> Result<()> {
 #[tokio::test]
 async fn every_type() -> Result<()> {
     every_type::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none()).await
+}
+
+#[tokio::test]
+async fn type_matrix() -> Result<()> {
+    type_matrix::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none()).await
 }
 
 #[tokio::test]

@@ -55,6 +55,8 @@ impl Process {
         }
         // Tests stop nodes while their clients are in transactions.
         command.env("QUIRE_DRAIN_TIMEOUT", "5s");
+        // A plan that DataFusion would have to coerce is an error.
+        command.env("QUIRE_CHECK_PLANS", "1");
         command.args(&self.arguments).envs(self.environment.iter().cloned());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.child = Some(command.spawn().with_context(|| format!("cannot start {}", self.name))?);

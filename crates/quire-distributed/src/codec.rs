@@ -24,6 +24,7 @@ use datafusion_proto::protobuf::physical_expr_node::ExprType;
 use datafusion_proto::protobuf::physical_plan_node::PhysicalPlanType;
 use datafusion_proto::protobuf::{self, PhysicalExprNode, PhysicalExtensionExprNode, PhysicalPlanNode};
 use prost::Message;
+use quire_functions::functions::Typed;
 use quire_optimizer::Marker;
 
 use crate::calls::is_partition_count;
@@ -41,7 +42,7 @@ const AGREED: u8 = 5;
 
 /// An expression whose field has metadata. Its inputs are a call's arguments, or the literal or cast without that metadata.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Typed {
+struct TypedExpr {
     #[prost(message, optional, tag = "1")]
     field: Option<protobuf::Field>,
     /// Empty unless it is a call.
@@ -49,6 +50,9 @@ struct Typed {
     function: String,
     #[prost(uint32, tag = "3")]
     ordinal: u32,
+    /// The call is of a [`Typed`] function with these arguments.
+    #[prost(message, optional, tag = "4")]
+    pinned: Option<protobuf::Schema>,
 }
 
 pub(crate) struct Codec(pub(crate) Arc<Node>);
@@ -128,7 +132,10 @@ impl PhysicalProtoConverterExtension for Codec {
         if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
             let ordinal = self.0.functions.scalar_ordinal(call.fun()).ok_or_else(|| unknown(call.name()))?;
             let arguments = call.args().iter().map(|argument| self.physical_expr_to_proto(argument, codec)).collect::<Result<_>>()?;
-            return typed(own_field()?.as_ref(), (call.fun().name(), ordinal), arguments);
+            let pinned =
+                Typed::of(call.fun()).map(|typed| (&Schema::new(typed.arguments().to_vec())).try_into()).transpose().map_err(malformed)?;
+            let call = TypedExpr { field: None, function: call.fun().name().to_string(), ordinal: ordinal as u32, pinned };
+            return typed(own_field()?.as_ref(), call, arguments);
         }
         if expr.is::<ScalarSubqueryExpr>() {
             let value = Literal::new_with_metadata(value_of(expr)?, Some(FieldMetadata::from(own_field()?.metadata())));
@@ -137,9 +144,11 @@ impl PhysicalProtoConverterExtension for Codec {
         let plain = serialize_physical_expr_with_converter(expr, codec, self)?;
         match expr.downcast_ref::<CastExpr>() {
             Some(cast) if cast.has_explicit_metadata() || cast.has_explicit_nullability() => {
-                typed(cast.target_field(), ("", 0), vec![plain])
+                typed(cast.target_field(), TypedExpr::default(), vec![plain])
             }
-            _ if expr.is::<Literal>() && !own_field()?.metadata().is_empty() => typed(own_field()?.as_ref(), ("", 0), vec![plain]),
+            _ if expr.is::<Literal>() && !own_field()?.metadata().is_empty() => {
+                typed(own_field()?.as_ref(), TypedExpr::default(), vec![plain])
+            }
             _ => Ok(plain),
         }
     }
@@ -151,12 +160,15 @@ impl PhysicalProtoConverterExtension for Codec {
         let Some(ExprType::Extension(extension)) = &expr.expr_type else {
             return self.default_proto_to_physical_expr(expr, schema, context);
         };
-        let Typed { field, function, ordinal } = decoded(&extension.expr)?;
+        let TypedExpr { field, function, ordinal, pinned } = decoded(&extension.expr)?;
         let field = Arc::new(Field::try_from(&field.ok_or_else(|| malformed("no field"))?).map_err(malformed)?);
         let inputs =
             extension.inputs.iter().map(|input| self.proto_to_physical_expr(input, schema, context)).collect::<Result<Vec<_>>>()?;
         if !function.is_empty() {
-            let called = self.0.functions.scalar(&function, ordinal as usize).ok_or_else(|| unknown(&function))?;
+            let mut called = self.0.functions.scalar(&function, ordinal as usize).ok_or_else(|| unknown(&function))?;
+            if let Some(pinned) = pinned {
+                called = Arc::new(Typed::udf(called, Schema::try_from(&pinned).map_err(malformed)?.fields().to_vec(), field.clone()));
+            }
             let options = context.task_ctx().session_config().options().clone();
             return Ok(Arc::new(ScalarFunctionExpr::new(&function, called, inputs, field, options)));
         }
@@ -187,8 +199,8 @@ fn is_listed(operator: &PhysicalPlanType) -> bool {
     }
 }
 
-fn typed(field: &Field, (function, ordinal): (&str, usize), inputs: Vec<PhysicalExprNode>) -> Result<PhysicalExprNode> {
-    let typed = Typed { field: Some(field.try_into().map_err(malformed)?), function: function.to_string(), ordinal: ordinal as u32 };
+fn typed(field: &Field, expr: TypedExpr, inputs: Vec<PhysicalExprNode>) -> Result<PhysicalExprNode> {
+    let typed = TypedExpr { field: Some(field.try_into().map_err(malformed)?), ..expr };
     let extension = PhysicalExtensionExprNode { expr: typed.encode_to_vec(), inputs };
     Ok(PhysicalExprNode { expr_id: None, expr_type: Some(ExprType::Extension(extension)) })
 }

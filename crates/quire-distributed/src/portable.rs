@@ -27,9 +27,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::BroadcastExec;
-use quire_functions::functions::{
-    Functions, array_agg_once, array_agg_unordered, citext_extreme, concatenation, extreme_by_key, float_extreme, quotient_of_literals,
-};
+use quire_functions::functions::{Functions, Typed, array_agg_once, array_agg_unordered, extreme_by_key, float_extreme};
 use quire_optimizer::{Marker, ordered_bytes};
 use quire_types::SqlType;
 
@@ -48,13 +46,13 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn new(functions: &Functions) -> Registry {
         let mut registry = Registry { scalar: HashMap::new(), aggregate: HashMap::new() };
-        let ours = functions.scalar().iter().cloned().chain([concatenation(), quotient_of_literals()]).map(Arc::new);
+        let ours = functions.scalar().iter().cloned().map(Arc::new);
         for function in ours.chain([ordered_bytes()]).chain(SessionStateDefaults::default_scalar_functions()) {
             if function.signature().volatility != Volatility::Volatile {
                 registry.scalar.entry(function.name().to_string()).or_default().push(function);
             }
         }
-        let extremes = [false, true].map(|greatest| [extreme_by_key(greatest), Arc::new(citext_extreme(greatest))]).concat();
+        let extremes = [false, true].map(extreme_by_key);
         let ours = functions.aggregate().iter().cloned().map(Arc::new).chain(extremes);
         let ours = ours.chain([float_extreme(min_udaf()), float_extreme(max_udaf()), array_agg_once(), array_agg_unordered()]);
         for function in ours.chain(SessionStateDefaults::default_aggregate_functions()) {
@@ -71,6 +69,7 @@ impl Registry {
     }
 
     pub(crate) fn scalar_ordinal(&self, function: &ScalarUDF) -> Option<usize> {
+        let function = Typed::of(function).map_or(function, |typed| typed.inner());
         self.scalar.get(function.name())?.iter().position(|known| known.as_ref() == function)
     }
 
@@ -133,7 +132,8 @@ impl Registry {
             Some(column) => is_argument && of_catalog.contains(column.name()),
             None => has_own_field && expr.return_field(&Schema::empty()).ok().is_none_or(|field| needs_catalog(&field)),
         };
-        if is_of_catalog {
+        let pinned = call.and_then(|call| Typed::of(call.fun())).map_or(&[][..], Typed::arguments);
+        if is_of_catalog || pinned.iter().any(|field| needs_catalog(field)) {
             return Some("a function of rows or of a user's type".into());
         }
         expr.children().into_iter().find_map(|part| self.obstacle_in(part, of_catalog, is_argument || call.is_some()))

@@ -1,13 +1,10 @@
 //! Values of Postgres' types, and functions on them: what depends on nothing but its arguments and the session's clock and settings.
 #![forbid(unsafe_code)]
 
-mod error;
-pub use error::{ErrorObject, RowValues, SqlError, character_position};
+pub use quire_error::{ErrorObject, RowValues, SqlError, character_position, is_reserved, quoted};
 
 mod geometry;
-mod names;
 mod text_search;
-pub use names::{is_reserved, quoted};
 
 pub mod encodings;
 pub mod functions;
@@ -17,3 +14,8 @@ pub mod values;
 
 mod sqlstates;
 pub use sqlstates::lasting;
+
+/// The name of a text search configuration, as `regconfig` shows it.
+pub fn text_search_config(name: &str) -> Result<&'static str, SqlError> {
+    Ok(text_search::Config::named(name)?.name())
+}

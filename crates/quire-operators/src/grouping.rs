@@ -85,10 +85,15 @@ impl Kind {
         let (keys, functions) = (aggregate.group_expr(), aggregate.aggr_expr());
         let is_raw = aggregate.mode().input_mode() == AggregateInputMode::Raw;
         if keys.is_true_no_grouping() {
+            // A sum of numerics may come with the `max` of their scales.
+            let others: Vec<_> = functions.iter().filter(|function| !totals::is_total(function)).collect();
+            let are_totals = others.len() < functions.len()
+                && others.iter().all(|function| {
+                    function.fun().name() == "max" && function.field().data_type().is_integer() && functions::is_grouped(function)
+                });
             // DataFusion evaluates no argument here for a row that FILTER leaves out.
-            let are_totals =
-                functions.iter().all(|function| totals::is_total(function)) && aggregate.filter_expr().iter().all(Option::is_none);
-            return Ok((options.direct && is_raw && are_totals && !functions.is_empty()).then_some(Kind::Runs));
+            let has_filters = aggregate.filter_expr().iter().any(Option::is_some);
+            return Ok((options.direct && is_raw && are_totals && !has_filters).then_some(Kind::Runs));
         }
         if keys.is_empty() || aggregate.limit_options().is_some() || !functions.iter().all(|function| functions::is_grouped(function)) {
             return Ok(None);

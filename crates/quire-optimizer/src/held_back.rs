@@ -18,7 +18,7 @@ use crate::volatile_expressions::{USER_FUNCTION, is_advisory, varies};
 /// Functions that refuse values which people test for first: by their last argument, and by any.
 const BY_LAST: &str = "quire_divide quire_exact_divide quire_exact_modulo quire_interval_divide quire_money_divide mod div substr substring \
     split_part";
-const BY_ANY: &str = "quire_domain ln log log10 sqrt power pow asin acos chr decode make_date make_time make_timestamp make_timestamptz \
+const BY_ANY: &str = "quire_assign quire_domain ln log log10 sqrt power pow asin acos chr decode make_date make_time make_timestamp make_timestamptz \
     to_date to_timestamp to_number json_array_length jsonb_array_length";
 pub(crate) const CAST: &str = "quire_cast";
 
@@ -30,7 +30,7 @@ fn is_negative(constant: &Expr) -> bool {
 }
 
 /// Whether a function of this name is one of those.
-pub fn refuses_values(function: &str) -> bool {
+pub(crate) fn refuses_values(function: &str) -> bool {
     BY_LAST.split(' ').chain(BY_ANY.split(' ')).any(|name| name == function)
 }
 

@@ -40,10 +40,10 @@ pub use contains::{contains_expression, contains_node, has_expression};
 mod every_row;
 
 mod held_back;
-pub use held_back::{checked_operands, in_turn, may_fail, refuses_values, value_in_turn};
+pub use held_back::{checked_operands, in_turn, may_fail, value_in_turn};
 
 mod volatile_expressions;
-pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_advisory, is_once, is_varying, once, varies};
+pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_advisory, is_once, is_varying_call, once, varies};
 
 mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};
@@ -67,6 +67,7 @@ mod rejected_nulls;
 mod rule;
 mod semi_join;
 mod shape;
+mod single_distinct;
 
 mod physical_rules;
 pub use physical_rules::{PhysicalRule, is_less_known, physical_rules, rules_of_run};

@@ -24,7 +24,7 @@ use crate::rule::contains;
 use crate::semi_join::SemiJoinPushdown;
 use crate::{
     JoinOrder, TableStatistics, conditions, cross_joins, dependencies, distinct_on, empty_queries, equal_windows, excluded_partitions,
-    magic_set, not_in, null_keys, null_simplifications,
+    magic_set, not_in, null_keys, null_simplifications, single_distinct,
 };
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -92,6 +92,7 @@ fn in_our_terms(rule: Rule) -> Rule {
         "eliminate_cross_join" => Arc::new(cross_joins::ListedJoins(rule)),
         "replace_distinct_aggregate" => Arc::new(distinct_on::PlainKeys(rule)),
         "propagate_empty_relation" => Arc::new(empty_queries::ByPlaces(rule)),
+        "single_distinct_aggregation_to_group_by" => Arc::new(single_distinct::ThroughAliases(rule)),
         PUSH_DOWN_FILTER => Arc::new(conditions::PushedConditions(rule)),
         _ => rule,
     }

@@ -130,7 +130,7 @@ impl ExtensionPlanner for GuardPlanner {
         _: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let (Some(guard), [input]) = (node.as_any().downcast_ref::<Guard>(), inputs) else { return Ok(None) };
-        let input = crate::volatile_expressions::named_as(input.clone(), guard.input.schema())?;
+        let input = crate::volatile_expressions::named_as(input.clone(), guard.input.schema().as_arrow())?;
         Ok(Some(Arc::new(GuardExec { input })))
     }
 }

@@ -35,7 +35,7 @@ use crate::OptimizerOptions;
 use crate::eager_aggregation::is_partial;
 use crate::filter_paths::{KeyFilter, at_inputs};
 use crate::physical_rules::known_order::window_of;
-use crate::volatile_expressions::number_of;
+use crate::volatile_expressions::{named_as, number_of};
 use cost::Costs;
 use exec::{Shared, SharedExec};
 use same::{repeatable, same};
@@ -233,7 +233,7 @@ impl Parts {
         let part = self.repeated(&plan);
         if let Some((shared, input)) = part.and_then(|part| self.alike[part].shared.as_ref()) {
             let shared = Arc::new(SharedExec::new(shared.clone(), input.clone()));
-            return if is_copy(&plan) { arranged_as(&plan, shared) } else { Ok(shared) };
+            return if is_copy(&plan) { arranged_as(&plan, shared) } else { named_as(shared, &plan.schema()) };
         }
         let children: Vec<_> = plan.children().into_iter().cloned().collect();
         let children = children.into_iter().map(|child| self.share(child)).collect::<Result<Vec<_>>>()?;

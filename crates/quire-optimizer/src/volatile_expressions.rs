@@ -13,13 +13,14 @@ use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
+use arrow::datatypes::Schema;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, DFSchema, DFSchemaRef, DataFusionError, Result, Statistics};
+use datafusion::common::{Column, DFSchemaRef, DataFusionError, Result, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, UserDefinedLogicalNode, UserDefinedLogicalNodeCore, Volatility};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore, Volatility};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
@@ -56,7 +57,7 @@ const VARYING: [&str; 20] = [
 pub const USER_FUNCTION: &str = "function:";
 
 /// Whether a function of this name is one of them.
-pub fn is_varying(name: &str) -> bool {
+pub(crate) fn is_varying(name: &str) -> bool {
     VARYING.contains(&name) || is_advisory(name)
 }
 
@@ -65,12 +66,15 @@ pub fn is_advisory(name: &str) -> bool {
     name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_")
 }
 
-/// Whether an expression calls one, or a volatile function of a user.
+/// Whether an expression calls such a function anywhere.
 pub fn varies(expr: &Expr) -> bool {
-    let is_of_user =
-        |function: &ScalarUDF| function.name().starts_with(USER_FUNCTION) && function.signature().volatility == Volatility::Volatile;
-    let is_varying = |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if is_varying(call.func.name()) || is_of_user(&call.func));
-    expr.exists(|expr| Ok(is_varying(expr))).unwrap_or(true)
+    expr.exists(|expr| Ok(is_varying_call(expr))).unwrap_or(true)
+}
+
+/// Whether an expression is a call of a function that `is_varying`, or of a user's volatile function.
+pub fn is_varying_call(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    is_varying(call.name()) || call.name().starts_with(USER_FUNCTION) && call.func.signature().volatility == Volatility::Volatile
 }
 
 /// The plan with its values computed once for each row. `varying` are the columns that may differ from call to call.
@@ -194,14 +198,14 @@ impl ExtensionPlanner for OncePlanner {
         _: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let (Some(once), [input]) = (node.as_any().downcast_ref::<Once>(), inputs) else { return Ok(None) };
-        let input = named_as(input.clone(), once.input.schema())?;
+        let input = named_as(input.clone(), once.input.schema().as_arrow())?;
         Ok(Some(Arc::new(OnceExec { input, copy_of: once.copy_of })))
     }
 }
 
 /// The operator with the names that the plan's columns have: the planner insists on that, and names columns of operators by their inputs.
-pub(crate) fn named_as(input: Arc<dyn ExecutionPlan>, schema: &DFSchema) -> Result<Arc<dyn ExecutionPlan>> {
-    if schema.matches_arrow_schema(&input.schema()) {
+pub(crate) fn named_as(input: Arc<dyn ExecutionPlan>, schema: &Schema) -> Result<Arc<dyn ExecutionPlan>> {
+    if schema.fields().iter().zip(input.schema().fields()).all(|(wanted, own)| wanted.name() == own.name()) {
         return Ok(input);
     }
     let given = input.schema();

@@ -331,10 +331,7 @@ impl Connection {
             }
             let (began, sent) = (clock::now(), self.wire.total());
             let summary = statement.summary();
-            let place = match self.session.begins_briefly(&statement) {
-                Some(takes_long) => Place::HereUntil(takes_long),
-                None => Place::of(self.session.is_brief(&statement)),
-            };
+            let place = Place::of(self.session.is_brief(&statement));
             let outcome = match statement.portal_command().filter(|(name, _)| self.extended.has(name)) {
                 Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await?,
                 None => match self.guarded(place, |session| session.run(statement).boxed()).await? {

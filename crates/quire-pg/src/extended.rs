@@ -13,10 +13,9 @@ use pgwire::messages::extendedquery::{
 use pgwire::messages::response::EmptyQueryResponse;
 use quire_kit::clock;
 use quire_sql::{
-    CHANGED_RESULT, OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus, WireType,
+    CHANGED_RESULT, OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus,
     lost_transaction,
 };
-use quire_types::SqlType;
 
 use crate::connection::{Connection, Done, Sent, tag_of};
 use crate::place::Place;
@@ -24,7 +23,6 @@ use crate::results::Results;
 use crate::rows::{Formats, row_description};
 use crate::wire::WireError;
 use crate::{copy, params};
-use quire_sql::wire_oids::{description, parameter_type};
 
 /// Portals a session may hold: far more than any driver keeps, and a bound on its memory.
 const NAMES_MAX: usize = 100_000;
@@ -106,9 +104,9 @@ impl Connection {
             Some(statement) => {
                 let summary = statement.summary();
                 let began = clock::now();
-                let given: Vec<_> = parse.type_oids.iter().map(|oid| parameter_type(*oid)).collect();
+                let given = parse.type_oids;
                 let kept_as = name.clone();
-                let place = self.session.prepares_briefly(&statement).map_or(Place::Apart, Place::HereUntil);
+                let place = Place::of(self.session.prepares_briefly(&statement));
                 match self.guarded(place, |session| async move { session.prepare(&kept_as, statement, &given).await }.boxed()).await? {
                     Ok(prepared) => Some(prepared),
                     Err(error) => {
@@ -186,7 +184,7 @@ impl Connection {
             Err(error) => self.reject(&error),
             Ok((prepared, formats)) => {
                 if formats.is_none() {
-                    let types = prepared.iter().flat_map(|p| p.parameters.iter().map(|t| description(*t).0)).collect();
+                    let types = prepared.iter().flat_map(|p| p.parameters.iter().map(|ty| ty.oid)).collect();
                     self.wire.send(Out::ParameterDescription(ParameterDescription::new(types)));
                 }
                 match prepared.as_ref().and_then(|p| p.columns.as_ref()) {
@@ -399,7 +397,5 @@ impl Connection {
 /// `character varying` may depend on its parameters; both are the same bytes.
 fn same_shape(prepared: Option<&Prepared>, rows: &Rows) -> bool {
     let told = prepared.and_then(|p| p.columns.as_ref()).map(|c| c.as_slice()).unwrap_or_default();
-    let is_text = |ty| matches!(ty, WireType::Scalar(SqlType::Text | SqlType::Varchar(_)));
-    let is_alike = |told: WireType, given: WireType| is_text(told) && is_text(given) || description(told).0 == description(given).0;
-    told.len() == rows.columns.len() && told.iter().zip(rows.columns.iter()).all(|(told, given)| is_alike(told.ty, given.ty))
+    told.len() == rows.columns.len() && told.iter().zip(rows.columns.iter()).all(|(told, given)| told.ty.oid == given.ty.oid)
 }

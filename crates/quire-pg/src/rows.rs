@@ -1,17 +1,14 @@
 //! Rows as DataRow messages, encoded straight into the output buffer.
 
-use std::convert::Infallible;
-
 use arrow::array::{Array, ArrayRef, AsArray};
-use arrow::datatypes::{DataType, Int64Type, TimeUnit};
+use arrow::datatypes::{DataType, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use pgwire::messages::data::{FieldDescription, MESSAGE_TYPE_BYTE_DATA_ROW, RowDescription};
 use quire_sql::values::{Output, Printer, Shape, Style};
 use quire_sql::{Encoding, OutputColumn, SqlError, WireType, values};
-use quire_types::SqlType;
+use quire_types::{SqlType, TypeId};
 
 use crate::encoding::encode_end;
-use quire_sql::wire_oids::{NAME, OID, description};
 
 /// Columns of a result: the protocol counts them in 16 bits.
 const COLUMNS_MAX: usize = i16::MAX as usize;
@@ -59,10 +56,7 @@ pub(crate) fn row_description(columns: &[OutputColumn], formats: Option<&Formats
         return Err(SqlError::new("54011", format!("a result has at most {COLUMNS_MAX} columns")));
     }
     let fields = columns.iter().enumerate().map(|(i, column)| {
-        let (type_id, type_size, mut type_modifier) = description(column.ty);
-        if let (Some(digits), WireType::Scalar(ty)) = (column.digits, column.ty) {
-            type_modifier = values::seconds_modifier(ty, digits);
-        }
+        let (type_id, type_size, type_modifier) = (column.ty.oid, values::typlen(column.ty.stored()), column.ty.modifier());
         let format = formats.is_some_and(|f| f.0[i]).into();
         FieldDescription::new(column.name.clone(), column.table_oid as i32, column.column_number, type_id, type_size, type_modifier, format)
     });
@@ -79,18 +73,13 @@ pub(crate) fn check(batch: &RecordBatch, columns: &[OutputColumn], formats: &For
             // Its zone is the one that it is shown in.
             SqlType::Timestamptz => matches!(found, DataType::Timestamp(TimeUnit::Microsecond, Some(_))),
             SqlType::Range(_) | SqlType::Multirange(_) => SqlType::of_arrow(found) == Some(ty),
-            SqlType::Composite(_) => matches!(found, DataType::Struct(_)),
+            SqlType::Composite(id) => matches!(found, DataType::Struct(_)) || id == TypeId::RECORD && *found == DataType::Utf8View,
             SqlType::Reg(_) => matches!(found, DataType::Int64 | DataType::Utf8View),
             ty => *found == ty.arrow(),
         };
-        let fits = match (column.ty, array.data_type()) {
-            (WireType::Scalar(ty), found) => is_of(found, ty),
-            (WireType::Array(item) | WireType::Vector(item), DataType::List(field)) => is_of(field.data_type(), item),
-            (WireType::Oid, found) => *found == DataType::Int64,
-            (WireType::Oids, DataType::List(field)) => *field.data_type() == DataType::Int64,
-            (WireType::Names, DataType::List(field)) => *field.data_type() == DataType::Utf8View,
-            (WireType::Name | WireType::QuotedChar | WireType::Unknown, found) => *found == DataType::Utf8View,
-            (WireType::Array(_) | WireType::Vector(_) | WireType::Oids | WireType::Names, _) => false,
+        let fits = match (column.ty.stored(), array.data_type()) {
+            (SqlType::Array(item), DataType::List(field)) => is_of(field.data_type(), item.ty()),
+            (ty, found) => is_of(found, ty),
         };
         if !fits {
             return Err(SqlError::internal(format!("column \"{}\" of {:?} came as {}", column.name, column.ty, array.data_type())));
@@ -140,27 +129,18 @@ impl<'a> DataRows<'a> {
                 continue;
             }
             match (column.ty, column.is_binary) {
-                (WireType::Scalar(_), false) => {
+                (WireType { element_oid: 0, .. }, false) => {
                     let is_numeral = column.printer.write_text(row, out);
                     if !is_numeral && let Some(encoding) = self.encoding {
                         out.append(|out| encode_end(out, start, encoding))?;
                     }
                 }
-                (WireType::Scalar(_), true) if self.encoding.is_none() => column.printer.write_binary(row, out),
+                (WireType { element_oid: 0, .. }, true) if self.encoding.is_none() => column.printer.write_binary(row, out),
                 (ty, is_binary) => out.append(|out| value(column.array, row, ty, is_binary, self.style, self.encoding, out))?,
             }
             out.end_value(start);
         }
         Ok(out.end_message(body)?)
-    }
-}
-
-/// Whether the binary format is text, too.
-fn is_text_type(ty: WireType) -> bool {
-    match ty {
-        WireType::Scalar(ty) => is_text(ty),
-        WireType::Name | WireType::QuotedChar | WireType::Unknown => true,
-        WireType::Array(_) | WireType::Vector(_) | WireType::Oid | WireType::Oids | WireType::Names => false,
     }
 }
 
@@ -178,27 +158,15 @@ fn value(
     out: &mut Vec<u8>,
 ) -> Result<(), SqlError> {
     let start = out.len();
-    match (ty, binary) {
-        (WireType::Scalar(ty), false) => values::write_styled(array, row, ty, style, out),
-        (WireType::Scalar(ty), true) => return scalar_binary(array, row, ty, encoding, out),
-        (WireType::Array(item), false) => values::write_array(&array.as_list::<i32>().value(row), item, style, out),
-        (WireType::Array(item), true) => {
-            return array_binary(&array.as_list::<i32>().value(row), item, values::oid_of(item), encoding, out);
-        }
-        (WireType::Names, false) => values::write_array(&array.as_list::<i32>().value(row), SqlType::Text, style, out),
-        (WireType::Names, true) => return array_binary(&array.as_list::<i32>().value(row), SqlType::Text, NAME, encoding, out),
-        (WireType::Oids, false) => values::write_array(&array.as_list::<i32>().value(row), SqlType::Int8, style, out),
-        (WireType::Oids, true) => oids_binary(&array.as_list::<i32>().value(row), out),
-        (WireType::Vector(item), false) => vector_text(&array.as_list::<i32>().value(row), item, out),
-        (WireType::Vector(item), true) => vector_binary(&array.as_list::<i32>().value(row), item, out),
-        (WireType::Oid, false) => values::write_text(array, row, SqlType::Int8, out),
-        (WireType::Oid, true) => out.extend_from_slice(&(array.as_primitive::<Int64Type>().value(row) as u32).to_be_bytes()),
-        (WireType::Name | WireType::QuotedChar | WireType::Unknown, _) => values::write_text(array, row, SqlType::Text, out),
+    let items = || array.as_list::<i32>().value(row);
+    match (ty.stored(), binary) {
+        (SqlType::Array(item), false) if ty.is_vector() => vector_text(&items(), item.ty(), out),
+        (SqlType::Array(item), true) if ty.is_vector() => vector_binary(&items(), item.ty(), out),
+        (SqlType::Array(item), true) => array_binary(&items(), item.ty(), ty.element_oid, encoding, out)?,
+        (stored, true) => scalar_binary(array, row, stored, encoding, out)?,
+        (stored, false) => values::write_styled(array, row, stored, style, out),
     }
-    match encoding {
-        Some(encoding) if !binary || is_text_type(ty) => encode_end(out, start, encoding),
-        _ => Ok(()),
-    }
+    encoding.filter(|_| !binary).map_or(Ok(()), |encoding| encode_end(out, start, encoding))
 }
 
 /// `1 2`
@@ -213,29 +181,13 @@ fn vector_text(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
 
 /// An array of `int2` or `oid` whose first item is number 0.
 fn vector_binary(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
-    let item_oid = if ty == SqlType::Int2 { values::oid_of(ty) } else { 26 };
-    for word in [1, 0, item_oid as i32, items.len() as i32, 0] {
+    for word in [1, 0, values::oid_of(ty) as i32, items.len() as i32, 0] {
         out.extend_from_slice(&word.to_be_bytes());
     }
     for i in 0..items.len() {
-        if ty == SqlType::Int2 {
-            out.extend_from_slice(&2i32.to_be_bytes());
-            values::write_binary(items, i, ty, out);
-        } else {
-            out.extend_from_slice(&4i32.to_be_bytes());
-            out.extend_from_slice(&(items.as_primitive::<Int64Type>().value(i) as u32).to_be_bytes());
-        }
+        out.extend_from_slice(&i32::from(values::typlen(ty)).to_be_bytes());
+        values::write_binary(items, i, ty, out);
     }
-}
-
-/// An array of `oid`.
-fn oids_binary(items: &ArrayRef, out: &mut Vec<u8>) {
-    let (shape, items) = Shape::split(items);
-    let numbers = items.as_primitive::<Int64Type>();
-    let Ok(()) = values::write_binary_items(&shape, &items, OID, out, |i, out| {
-        out.extend_from_slice(&(numbers.value(i) as u32).to_be_bytes());
-        Ok::<(), Infallible>(())
-    });
 }
 
 fn array_binary(items: &ArrayRef, ty: SqlType, oid: u32, encoding: Option<&Encoding>, out: &mut Vec<u8>) -> Result<(), SqlError> {

@@ -1,11 +1,14 @@
 //! What the interpreter asks of the session that it runs in.
 
+use std::any::Any;
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 
 use quire_types::SqlType;
 
 use crate::error::{Error, Sqlstate};
-use crate::scope::Scope;
+use crate::parser::Sql;
 use crate::tree::{Conflict, Prepared};
 use crate::value::{Scalar, Type, Value};
 
@@ -46,7 +49,7 @@ impl Notice {
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     /// Names of its columns; `None` for a statement that gives no rows.
-    pub columns: Option<Vec<std::sync::Arc<str>>>,
+    pub columns: Option<Vec<Arc<str>>>,
     /// The types of these.
     pub types: Vec<SqlType>,
     /// Rows, as many as were asked for.
@@ -64,6 +67,28 @@ pub enum Query<'a> {
     Prepared(&'a Prepared),
     /// As text, with `$1` and so on.
     Text(&'a str),
+}
+
+/// A name in SQL that a variable has. The host decides whether the name means the variable where it stands.
+pub struct Mention {
+    /// The parts of the dotted name.
+    pub name: Vec<String>,
+    /// See [`Scalar::declared`].
+    pub declared: Option<(u32, i32)>,
+}
+
+/// The values of a statement's parameters.
+pub struct Arguments {
+    /// In the order of the parameters.
+    pub values: Vec<Value>,
+    /// The places of fields that their records do not have, with the error for SQL that reads them.
+    pub missing: Vec<(usize, Error)>,
+}
+
+impl From<Vec<Value>> for Arguments {
+    fn from(values: Vec<Value>) -> Arguments {
+        Arguments { values, missing: vec![] }
+    }
 }
 
 /// Where FETCH and MOVE go.
@@ -91,28 +116,27 @@ pub enum Part {
     /// `[i:j]`
     Slice(Option<Value>, Option<Value>),
     /// `.a`
-    Field(std::sync::Arc<str>),
+    Field(Arc<str>),
 }
 
 /// Rows that come a few at a time.
 pub trait RowSource: Send {
     /// Names of the columns.
-    fn columns(&self) -> &[std::sync::Arc<str>];
+    fn columns(&self) -> &[Arc<str>];
     /// Some rows; none at the end.
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>>;
 }
 
 /// The session that a function runs in.
 pub trait Host: Send {
-    /// Reads SQL, and finds out which of its names are variables. `is_statement` is false for what stands for a value, which is one or more
-    /// expressions and may go on like a SELECT (`x FROM t`).
-    fn prepare(&mut self, sql: &str, is_statement: bool, scope: &Scope, conflict: Conflict) -> Result<Prepared, Error>;
+    /// Parses SQL. Each run gets one value for each of the `mentions`.
+    fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Arc<dyn Any + Send + Sync>, Error>;
 
     /// Runs SQL to its end. At most `rows_max` rows are kept, all are counted.
-    fn run<'a>(&'a mut self, query: Query<'a>, values: Vec<Value>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>>;
+    fn run<'a>(&'a mut self, query: Query<'a>, values: Arguments, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>>;
 
     /// Begins a query whose rows are wanted a few at a time. It sees the data as it is now.
-    fn rows<'a>(&'a mut self, query: Query<'a>, values: Vec<Value>) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>>;
+    fn rows<'a>(&'a mut self, query: Query<'a>, values: Arguments) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>>;
 
     /// The value as that type has it, as an assignment does it: 22001, 22003, 42804 and so on if it cannot.
     fn cast<'a>(&'a mut self, value: Value, to: &'a Scalar) -> BoxFuture<'a, Result<Value, Error>>;
@@ -121,7 +145,7 @@ pub trait Host: Send {
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error>;
 
     /// For each OUT and INOUT argument of the procedure that a CALL means: which of the CALL's references is given there, if one is.
-    fn results_of(&mut self, call: &Prepared) -> Result<Vec<Option<usize>>, Error>;
+    fn results_of(&mut self, call: &Prepared, values: Arguments) -> Result<Vec<Option<usize>>, Error>;
 
     /// A type by its name, for values that have none yet.
     fn type_named(&mut self, name: &str) -> Result<Type, Error>;
@@ -129,15 +153,15 @@ pub trait Host: Send {
     /// The items of an array, or with `slice` the arrays of so many dimensions that it is made of. 42804 for what is none, 2202E.
     fn items(&mut self, array: &Value, slice: usize) -> Result<Vec<Value>, Error>;
 
-    /// The value, which is of that type, with one of its parts replaced.
-    fn replace<'a>(&'a mut self, whole: Value, ty: &'a Scalar, parts: Vec<Part>, with: Value) -> BoxFuture<'a, Result<Value, Error>>;
+    /// The value with one of its parts replaced.
+    fn replace(&mut self, whole: &Value, parts: &[Part], with: &Value) -> Result<Value, Error>;
 
     /// Opens a cursor; without a name it gets one. Its name.
     fn open<'a>(
         &'a mut self,
         name: Option<&'a str>,
         query: Query<'a>,
-        values: Vec<Value>,
+        values: Arguments,
         scroll: Option<bool>,
     ) -> BoxFuture<'a, Result<String, Error>>;
 

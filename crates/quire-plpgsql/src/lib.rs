@@ -17,7 +17,7 @@ mod conditions;
 mod keywords;
 mod scanner;
 mod scope;
-pub use scope::{Reference, Scope, VariableId};
+pub use scope::{Reference, VariableId};
 
 mod simple;
 
@@ -28,7 +28,7 @@ mod parser;
 pub use parser::{Known, Sql, parse};
 
 mod host;
-pub use host::{Direction, Host, Notice, Outcome, Part, Query, RowSource, Severity};
+pub use host::{Arguments, Direction, Host, Mention, Notice, Outcome, Part, Query, RowSource, Severity};
 
 mod run;
 pub use run::{Call, Returned, TriggerCall, run};

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::error::Error;
+use crate::scanner::{Kind, tokens};
+
 /// A variable of a function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct VariableId(pub(crate) usize);
@@ -15,13 +18,11 @@ pub struct Reference {
     pub field: Option<Arc<str>>,
     /// How many of the names say it; what follows are parts of its value.
     pub names: usize,
-    /// Whether it stands for all its fields, as in `r.*`.
-    pub is_spread: bool,
 }
 
 /// The names in sight at one place. Cheap to clone: an inner one shares the outer.
 #[derive(Clone, Debug, Default)]
-pub struct Scope(Option<Arc<Item>>);
+pub(crate) struct Scope(Option<Arc<Item>>);
 
 #[derive(Debug)]
 struct Item {
@@ -67,7 +68,7 @@ impl Scope {
     }
 
     /// The variable that names mean, parts of a qualified one in order. `None` when there is none.
-    pub fn find(&self, names: &[&str]) -> Option<Reference> {
+    pub(crate) fn find(&self, names: &[&str]) -> Option<Reference> {
         let (first, rest) = names.split_first()?;
         let mut level = self.clone();
         loop {
@@ -84,6 +85,33 @@ impl Scope {
         }
     }
 
+    /// The dotted names in SQL that variables have, each once.
+    pub(crate) fn mentioned_in(&self, sql: &str) -> Result<Vec<(Vec<String>, Reference)>, Error> {
+        let (mut found, mut name, mut follows_dot): (Vec<(Vec<String>, Reference)>, Vec<&str>, _) = (vec![], vec![], false);
+        let tokens = tokens(sql)?;
+        for token in &tokens {
+            let text = &sql[token.start..token.end];
+            let part = match &token.kind {
+                Kind::Word(word) | Kind::Quoted(word) => Some(word.as_str()),
+                Kind::Parameter(_) => Some(text),
+                _ => None,
+            };
+            if text != "." && !(follows_dot && part.is_some()) {
+                // The whole of `$1` is needed for `$1.a`, which is no dotted name to SQL.
+                let parts = if name.first().is_some_and(|first| first.starts_with('$')) { &name[..1] } else { &name[..] };
+                if let Some(reference) = self.find(parts)
+                    && !found.iter().any(|(known, _)| known[..] == parts[..reference.names])
+                {
+                    found.push((parts[..reference.names].iter().map(|part| part.to_string()).collect(), reference));
+                }
+                name.clear();
+            }
+            name.extend(part);
+            follows_dot = text == ".";
+        }
+        Ok(found)
+    }
+
     /// A variable of the innermost block. One without fields is meant by its name alone.
     fn in_block(&self, name: &str, rest: &[&str]) -> Option<Reference> {
         for item in self.items().take_while(|item| !item.means.is_label()) {
@@ -92,10 +120,10 @@ impl Scope {
             }
             match (item.means, rest.first()) {
                 (Means::Scalar(variable) | Means::Row(variable), None) => {
-                    return Some(Reference { variable, field: None, names: 1, is_spread: false });
+                    return Some(Reference { variable, field: None, names: 1 });
                 }
                 (Means::Row(variable), Some(field)) => {
-                    return Some(Reference { variable, field: Some(Arc::from(*field)), names: 2, is_spread: false });
+                    return Some(Reference { variable, field: Some(Arc::from(*field)), names: 2 });
                 }
                 _ => {}
             }

@@ -34,12 +34,20 @@ pub struct Scalar {
     pub name: Arc<str>,
     /// Whether a cast to that name does more than one to `ty`: a domain checks, `timestamp(0)` rounds.
     pub has_own_cast: bool,
+    /// The oid and the modifier of the declared type, if `ty` does not tell them.
+    pub declared: Option<(u32, i32)>,
 }
 
 impl Scalar {
     /// A type that is no domain.
     pub fn of(ty: SqlType) -> Scalar {
-        Scalar { ty, name: ty.name().into(), has_own_cast: false }
+        Scalar { ty, name: ty.name().into(), has_own_cast: false, declared: None }
+    }
+
+    /// `refcursor`
+    pub(crate) fn cursor() -> Scalar {
+        const REFCURSOR: u32 = 1790;
+        Scalar { name: "refcursor".into(), declared: Some((REFCURSOR, -1)), ..Scalar::of(SqlType::Text) }
     }
 
     /// Whether it is `refcursor`, which is a text by another name.

@@ -1,8 +1,8 @@
 //! Sessions, catalog, planning and writes: everything between a SQL string and storage.
 //!
 //! An [`Engine`] is a compute node's, a [`Session`] a connection's. A statement goes down through the folders: `session` (which way it goes),
-//! `syntax` (its text), `names` (what it names), `planner` or, for few rows by a key, `dml::point_statements`, then `table` (reads) and
-//! `transaction` (what is committed). Each folder uses only those below it: `tests/tidy.rs` has the list.
+//! `syntax` (its text), quire-binder (its names and types), `lower` and `planner` or, for few rows by a key, `dml::point_statements`,
+//! then `table` (reads) and `transaction` (what is committed). Each folder uses only those below it: `tests/tidy.rs` has the list.
 #![forbid(unsafe_code)]
 // The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
 #![recursion_limit = "256"]
@@ -19,6 +19,7 @@ mod names;
 mod table;
 mod transaction;
 
+mod lower;
 mod planner;
 
 mod ddl;
@@ -32,20 +33,20 @@ pub use base::keepalive::Keepalive;
 pub use base::options::{DEFAULT_GROUP, Encryption, EngineOptions, Login, SessionOptions};
 pub use base::parameter::{Parameter, Support};
 pub use base::password;
-pub use base::result::{CHANGED_RESULT, CopyOut, CopyPart, Notice, OutputColumn, ParamValue, Rows, WireType};
-pub use base::wire_oids;
+pub use base::result::{CHANGED_RESULT, CopyOut, CopyPart, Notice, OutputColumn, ParamValue, Rows};
+pub use base::wire_type::WireType;
 pub use base::work::Work;
 pub use dml::copy_format::parquet_process::READ_PARQUET;
 pub use dml::copy_format::parquet_reader::read_parquet;
 pub use dml::copy_in::CopyIn;
 pub use dml::response::Response;
+pub use lower::kernels::missing_functions;
 pub use planner::engine::Engine;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::node::RelayedSession;
 pub use session::prepared::Prepared;
-pub use session::short_analysis::TakesLong;
 pub use session::transaction_block::{Shared, TransactionStatus};
 pub use syntax::depth_limit::STACK_BYTES;
 pub use syntax::outline::{StatementKind, statement_kinds};

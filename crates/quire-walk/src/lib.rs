@@ -9,4 +9,4 @@ mod plans;
 mod syntax;
 
 pub use plans::{PlanWalk, Walk};
-pub use syntax::{Visit, VisitMut, visit_expressions, visit_expressions_mut, visit_relations, visit_relations_mut};
+pub use syntax::{Visit, VisitMut, visit_expressions, visit_relations};

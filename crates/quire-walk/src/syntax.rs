@@ -105,18 +105,8 @@ pub fn visit_expressions<E>(tree: &impl Visit, f: impl FnMut(&Expr) -> ControlFl
     tree.visit(&mut Expressions(f))
 }
 
-/// Calls `f` with each expression, from the inside out: what `f` puts there is not visited.
-pub fn visit_expressions_mut<E>(tree: &mut impl VisitMut, f: impl FnMut(&mut Expr) -> ControlFlow<E>) -> ControlFlow<E> {
-    tree.visit(&mut Expressions(f))
-}
-
 /// Calls `f` with each name of a relation.
 pub fn visit_relations<E>(tree: &impl Visit, f: impl FnMut(&ObjectName) -> ControlFlow<E>) -> ControlFlow<E> {
-    tree.visit(&mut Relations(f))
-}
-
-/// Likewise, to change it.
-pub fn visit_relations_mut<E>(tree: &mut impl VisitMut, f: impl FnMut(&mut ObjectName) -> ControlFlow<E>) -> ControlFlow<E> {
     tree.visit(&mut Relations(f))
 }
 
@@ -130,28 +120,12 @@ impl<E, F: FnMut(&Expr) -> ControlFlow<E>> Visitor for Expressions<F> {
     }
 }
 
-impl<E, F: FnMut(&mut Expr) -> ControlFlow<E>> VisitorMut for Expressions<F> {
-    type Break = E;
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<E> {
-        self.0(expr)
-    }
-}
-
 struct Relations<F>(F);
 
 impl<E, F: FnMut(&ObjectName) -> ControlFlow<E>> Visitor for Relations<F> {
     type Break = E;
 
     fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<E> {
-        self.0(relation)
-    }
-}
-
-impl<E, F: FnMut(&mut ObjectName) -> ControlFlow<E>> VisitorMut for Relations<F> {
-    type Break = E;
-
-    fn post_visit_relation(&mut self, relation: &mut ObjectName) -> ControlFlow<E> {
         self.0(relation)
     }
 }

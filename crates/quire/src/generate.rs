@@ -1,4 +1,4 @@
-//! What is generated from the program itself: man pages, completions for shells, and the manual's pages of flags and of run-time parameters.
+//! What is generated from the program itself: man pages, completions for shells, and the manual's pages of flags, parameters and missing functions.
 //!
 //! `make docs` writes the two pages, and a test compares them with what is printed here; `make package` packs the rest.
 
@@ -28,6 +28,8 @@ pub(crate) enum Generate {
     CommandLine,
     /// Print docs/reference/settings.md
     Settings,
+    /// Print the manual's page of missing functions
+    MissingFunctions,
 }
 
 const COMMAND_LINE: &str = "\
@@ -73,6 +75,7 @@ pub(crate) fn run(what: &Generate) -> anyhow::Result<ExitCode> {
         }
         Generate::Completions { shell } => clap_complete::generate(*shell, &mut command(), "quire", &mut text),
         Generate::CommandLine => text.extend(command_line().into_bytes()),
+        Generate::MissingFunctions => text.extend(quire_sql::missing_functions().into_bytes()),
         Generate::Settings => text.extend(settings().into_bytes()),
     }
     quire_kit::output::write(String::from_utf8(text)?);

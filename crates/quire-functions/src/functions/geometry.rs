@@ -7,10 +7,10 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::SqlType;
 
-use super::column_builders::{Row, bools, float8s, int4s};
-use super::native::Call;
-use super::overloads::{Form, Function, Gives, Kind, form};
 use crate::SqlError;
+use crate::functions::base::column_builders::{Row, bools, float8s, int4s};
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
 use crate::geometry::{CORNERS, Circle, Line, Path, Point, Polygon, Rectangle, Segment, Shape, is_as_large, is_no_larger, is_smaller};
 
 /// What a function takes.
@@ -125,7 +125,7 @@ macro_rules! plain {
     };
 }
 
-pub(super) fn udfs() -> Vec<ScalarUDF> {
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let subjects =
         [points(), segments(), lines(), boxes(), box_places(), paths(), polygons(), circles(), circle_places(), distances(), conversions()];
     let mut named: BTreeMap<&'static str, Vec<Form>> = BTreeMap::new();
@@ -136,7 +136,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 }
 
 /// `length`, of which texts and others have forms, too.
-pub(super) fn lengths() -> Vec<Form> {
+pub(crate) fn lengths() -> Vec<Form> {
     let forms = plain! {
         length(s: Segment) -> f64 = s.length();
         length(p: Path) -> f64 = p.length();

@@ -1,7 +1,7 @@
 //! `f(a, VARIADIC array)`: a function that takes any number of arguments, with those that an array has.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, LazyLock};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, UInt32Array, new_null_array};
 use arrow::compute::{interleave, take};
@@ -12,9 +12,10 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 
-use super::arrays::arrays_of;
-use super::native::sql_error;
 use crate::SqlError;
+use crate::functions::arrays::items::arrays_of;
+use crate::functions::base::native::sql_error;
+use crate::functions::json::building::item_field;
 
 /// Its first argument is the name of the function to call, its last one the array.
 pub const VARIADIC: &str = "quire_variadic";
@@ -25,10 +26,7 @@ const ITEMS_MAX: usize = 1 << 16;
 /// To this one no array is as good as an empty one.
 const TAKES_NULL: &str = "format";
 
-static CALLED: LazyLock<HashMap<String, Arc<ScalarUDF>>> =
-    LazyLock::new(|| super::named().into_iter().map(|function| (function.name().to_string(), Arc::new(function))).collect());
-
-pub(super) fn udf() -> ScalarUDF {
+pub(crate) fn udf() -> ScalarUDF {
     let any = vec![TypeSignature::VariadicAny];
     ScalarUDF::from(Variadic { signature: Signature::one_of(any, Volatility::Stable) })
 }
@@ -40,13 +38,14 @@ struct Variadic {
 
 fn called(name: Option<&ScalarValue>) -> Result<&'static Arc<ScalarUDF>> {
     let name = name.and_then(|name| name.try_as_str().flatten()).unwrap_or_default();
-    CALLED.get(name).ok_or_else(|| sql_error(SqlError::new("42883", format!("function {name} does not exist with a VARIADIC argument"))))
+    super::scalar_function(name)
+        .ok_or_else(|| sql_error(SqlError::new("42883", format!("function {name} does not exist with a VARIADIC argument"))))
 }
 
 /// The field of the array's items. 42804 for what is no array.
 fn item(array: &Field) -> Result<FieldRef> {
     match array.data_type() {
-        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Ok(item.clone()),
+        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Ok(Arc::new(item_field(array, item))),
         DataType::Null => Ok(Arc::new(Field::new("item", DataType::Null, true))),
         _ => Err(sql_error(SqlError::new("42804", "VARIADIC argument must be an array"))),
     }

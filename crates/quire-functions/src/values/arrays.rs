@@ -11,7 +11,7 @@ use quire_types::SqlType;
 
 use super::array_output::delimiter;
 use super::array_shape::{Arrays, DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
-use super::{ColumnBuilder, Home, ValueError, oid_of, read_array, sql_type_of_oid, write_binary};
+use super::{ColumnBuilder, TimeContext, ValueError, oid_of, read_array, sql_type_of_oid, write_binary};
 
 /// A column of arrays under construction.
 pub(super) struct ArraysBuilder {
@@ -38,7 +38,7 @@ impl ArraysBuilder {
         self.end(Shape::default(), false);
     }
 
-    pub(super) fn append_text(&mut self, text: &str, home: &Home<'_>) -> Result<(), ValueError> {
+    pub(super) fn append_text(&mut self, text: &str, home: &TimeContext<'_>) -> Result<(), ValueError> {
         let (shape, items) = read_array(text, self.delimiter)?;
         for item in &items {
             match item {
@@ -50,7 +50,7 @@ impl ArraysBuilder {
         Ok(())
     }
 
-    pub(super) fn append_binary(&mut self, bytes: &[u8], home: &Home<'_>) -> Result<(), ValueError> {
+    pub(super) fn append_binary(&mut self, bytes: &[u8], home: &TimeContext<'_>) -> Result<(), ValueError> {
         let (shape, items) = binary_items(bytes, self.oid)?;
         for item in &items {
             match item {
@@ -91,18 +91,23 @@ impl ArraysBuilder {
 pub(super) fn with_items(
     lists: &ArrayRef,
     from: SqlType,
-    change: impl FnOnce(&ArrayRef) -> Result<ArrayRef, ValueError>,
+    change: impl Fn(&ArrayRef) -> Result<ArrayRef, ValueError>,
 ) -> Result<ArrayRef, ValueError> {
     let failed = |error: arrow::error::ArrowError| ValueError::new("42846", error.to_string());
     let lists = cast(lists, &from.arrow()).map_err(failed)?;
-    let arrays = Arrays::of(lists.as_list::<i32>());
+    map_elements(lists.as_list(), &change)
+}
+
+/// Replaces the elements of arrays by as many others, and keeps the shapes.
+pub(crate) fn map_elements<E>(lists: &ListArray, change: &dyn Fn(&ArrayRef) -> Result<ArrayRef, E>) -> Result<ArrayRef, E> {
+    let arrays = Arrays::of(lists);
     let lists = &arrays.lists;
     // A slice keeps all that is behind it, which may have items that the other type has no room for.
     let (first, last) = (lists.value_offsets()[0], lists.value_offsets()[lists.len()]);
     let offsets = OffsetBuffer::from_lengths((0..lists.len()).map(|row| lists.value_length(row) as usize));
     let items = change(&lists.values().slice(first as usize, (last - first) as usize))?;
     let field = Arc::new(Field::new("item", items.data_type().clone(), true));
-    let changed = ListArray::try_new(field, offsets, items, lists.nulls().cloned()).map_err(failed)?;
+    let changed = ListArray::new(field, offsets, items, lists.nulls().cloned());
     Ok(Arc::new(arrays.with_lists(changed).kept()))
 }
 
@@ -124,7 +129,9 @@ pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Optio
     }
     let oid = next(&mut bytes)? as u32;
     let is_text = |oid| matches!(oid, 19 | 25 | 1042 | 1043);
-    if oid != expected && !(is_text(oid) && is_text(expected)) {
+    // As in PostgreSQL, only a built-in type can be the wrong one. Another oid may be that of a domain over the expected type.
+    const USER_OID_MIN: u32 = 16_384;
+    if oid != expected && oid < USER_OID_MIN && !(is_text(oid) && is_text(expected)) {
         let name = |oid| sql_type_of_oid(oid).map_or_else(|| "???".to_string(), SqlType::name);
         let message =
             format!("binary data has array element type {oid} ({}) instead of expected {expected} ({})", name(oid), name(expected));

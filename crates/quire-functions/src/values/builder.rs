@@ -14,7 +14,7 @@ use quire_types::{
 
 use super::arrays::ArraysBuilder;
 use super::binary::{exactly, numeric_text, read_date, read_interval, read_time, read_timestamp};
-use super::datetime::{Home, parse_date, parse_time, parse_timestamp};
+use super::datetime::{TimeContext, parse_date, parse_time, parse_timestamp};
 use super::interval::parse_interval;
 use super::numeric::{parse_decimal, parse_float, parse_int};
 use super::ranges::{self, Span};
@@ -143,7 +143,7 @@ impl ColumnBuilder {
     }
 
     /// Appends what a type's input function makes of text.
-    pub fn append_text(&mut self, text: &str, home: &Home<'_>) -> Result<(), ValueError> {
+    pub fn append_text(&mut self, text: &str, home: &TimeContext<'_>) -> Result<(), ValueError> {
         let ty = self.ty;
         match &mut self.inner {
             Inner::Bool(b) => b.append_value(parse_bool(text)?),
@@ -196,7 +196,7 @@ impl ColumnBuilder {
     }
 
     /// Appends what a type's receive function makes of bytes.
-    pub fn append_binary(&mut self, bytes: &[u8], home: &Home<'_>) -> Result<(), ValueError> {
+    pub fn append_binary(&mut self, bytes: &[u8], home: &TimeContext<'_>) -> Result<(), ValueError> {
         let ty = self.ty;
         macro_rules! fixed {
             ($t:ty) => {
@@ -317,14 +317,14 @@ impl ColumnBuilder {
 }
 
 /// One value from text, as a one-row array.
-pub fn parse_text(ty: SqlType, text: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn parse_text(ty: SqlType, text: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let mut builder = ColumnBuilder::for_rows(ty, 1);
     builder.append_text(text, home)?;
     Ok(builder.finish())
 }
 
 /// One value from its binary form, as a one-row array.
-pub fn parse_binary(ty: SqlType, bytes: &[u8], home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn parse_binary(ty: SqlType, bytes: &[u8], home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let mut builder = ColumnBuilder::for_rows(ty, 1);
     builder.append_binary(bytes, home)?;
     Ok(builder.finish())
@@ -369,7 +369,7 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
 }
 
 /// What is kept of a value that has a text in its binary form, or a row.
-fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], home: &Home<'_>) -> Result<Cow<'a, str>, ValueError> {
+fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], home: &TimeContext<'_>) -> Result<Cow<'a, str>, ValueError> {
     if let SqlType::Composite(id) = ty {
         return records::kept_of_binary(id, bytes, home).map(Into::into);
     }

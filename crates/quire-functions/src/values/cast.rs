@@ -15,7 +15,7 @@ use quire_types::{Figure, RangeOver, SqlType, TypeId, range_bytes, range_column}
 
 use super::arrays::with_items;
 use super::coerce::{strict, to_int};
-use super::datetime::{DAY_MICROS, Home, Offsets, write_timestamp};
+use super::datetime::{DAY_MICROS, Offsets, TimeContext, write_timestamp};
 use super::numeric::parse_decimal;
 use super::ranges::in_zone;
 use super::{
@@ -122,7 +122,7 @@ fn becomes_money(ty: SqlType) -> bool {
 }
 
 /// Casts an array; `home` is the session's, for dates and times.
-pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let zone = home.zone();
     let wanted = to.arrow();
     let mismatch = || {
@@ -140,7 +140,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> 
         return Err(mismatch());
     }
     let unknown_zone = || ValueError::new("22023", format!("time zone \"{zone}\" not recognized"));
-    let range = || ValueError::number_out_of_range(to);
+
     match (family(ty), family(to)) {
         (Family::Text, _) => {
             let text = cast(array, &DataType::Utf8View).map_err(|_| mismatch())?;
@@ -174,6 +174,9 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> 
             let truths: BooleanArray = array.as_primitive::<Int32Type>().iter().map(|v| v.map(|v| v != 0)).collect();
             Ok(Arc::new(truths))
         }
+        (Family::Number, _) if to == SqlType::Int4 && matches!(ty, SqlType::Oid | SqlType::Reg(_)) => {
+            Ok(Arc::new(array.as_primitive::<Int64Type>().unary::<_, Int32Type>(|oid| oid as i32)))
+        }
         (Family::Number, Family::Number) => number(array, to, &mismatch),
         (Family::Date, Family::Timestamp) => {
             let local = midnights(array).ok_or_else(|| ValueError::new("22008", "date out of range for timestamp"))?;
@@ -187,7 +190,11 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> 
                 SqlType::Timestamptz => shift(array, SqlType::Timestamp, zone, Offsets::checked_local).ok_or_else(unknown_zone)?,
                 _ => array.clone(),
             };
-            if to == SqlType::Date { Ok(days(&local)) } else { strict(&local, &wanted).map_err(|_| range()) }
+            Ok(match to {
+                SqlType::Date => days(&local),
+                SqlType::Time => times(&local),
+                _ => local,
+            })
         }
         (Family::Time, Family::Interval) => {
             let times = array.as_primitive::<Time64MicrosecondType>();
@@ -204,7 +211,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> 
 }
 
 /// Rows that were made of their parts, and arrays of such.
-fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to, array.data_type()) {
         (SqlType::Composite(TypeId::RECORD), _) => Ok(array.clone()),
         (SqlType::Composite(id), _) => composed(array, from, id, Way::Cast, home),
@@ -222,7 +229,7 @@ fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, home: &Home<'_>) -> Re
 }
 
 /// Between json and jsonb, and from a jsonb that is a number or truth.
-fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if from == to || to == SqlType::Json {
         return Ok(array.clone());
     }
@@ -296,12 +303,12 @@ fn shift<'z>(array: &ArrayRef, to: SqlType, zone: &'z str, by: fn(&mut Offsets<'
 }
 
 /// Arrays, each item by the cast of its own type.
-fn cast_items(array: &ArrayRef, from: SqlType, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn cast_items(array: &ArrayRef, from: SqlType, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let (SqlType::Array(item), SqlType::Array(wanted)) = (from, to) else { return Ok(array.clone()) };
     with_items(array, from, |items| cast_to(items, &item.ty().field("", true), wanted.ty(), home))
 }
 
-fn from_text(text: &ArrayRef, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn from_text(text: &ArrayRef, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match to {
         SqlType::Text | SqlType::Varchar(None) | SqlType::Citext => return Ok(text.clone()),
         SqlType::Varchar(_) | SqlType::Char(_) => return limit_text(text.clone(), to),
@@ -323,7 +330,7 @@ fn from_text(text: &ArrayRef, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, 
 }
 
 /// The values' text forms, as a cast to text gives them: `true`, where the output function says `t`.
-pub(crate) fn text_of(array: &ArrayRef, ty: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub(crate) fn text_of(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let SqlType::Array(_) | SqlType::Composite(_) = ty {
         return nested_text(array, &ty.field("", true), home);
     }
@@ -370,7 +377,7 @@ pub(crate) fn text_of(array: &ArrayRef, ty: SqlType, home: &Home<'_>) -> Result<
 /// An explicit cast cuts what is too long, where an assignment refuses it.
 fn limit_text(text: ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
     let (length, blanks) = match to {
-        SqlType::Name | SqlType::QuotedChar => return from_text(&text, to, &Home::unknown()),
+        SqlType::Name | SqlType::QuotedChar => return from_text(&text, to, &TimeContext::unknown()),
         SqlType::Varchar(Some(n)) => (n as usize, true),
         SqlType::Char(n) => (n as usize, false),
         _ => return Ok(text),
@@ -451,4 +458,10 @@ fn decimals(texts: impl Iterator<Item = Option<String>>, precision: u8, scale: i
     let values: Decimal128Array = values.collect::<Result<Vec<_>, _>>()?.into();
     let ty = SqlType::Numeric { precision, scale };
     Ok(Arc::new(values.with_data_type(ty.arrow())))
+}
+
+/// An infinite timestamp has no time of day.
+fn times(moments: &ArrayRef) -> ArrayRef {
+    let time = |micros: i64| (!matches!(micros, i64::MIN | i64::MAX)).then_some(micros.rem_euclid(DAY_MICROS));
+    Arc::new(moments.as_primitive::<TimestampMicrosecondType>().unary_opt::<_, Time64MicrosecondType>(time))
 }

@@ -10,10 +10,12 @@ use quire_types::{ColumnDef, SqlType};
 use super::arrays::with_items;
 use super::cast::{to_float4, to_oid};
 use super::numeric::nearest_floats;
-use super::{ColumnBuilder, Home, ValueError, Way, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan};
+use super::{
+    ColumnBuilder, TimeContext, ValueError, Way, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan,
+};
 
 /// Brings an array to a column's type as Postgres' assignment casts do; text is read by the type's input function, at `home`.
-pub fn coerce(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn coerce(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let values = in_type(array, from, to, table, home)?;
     Ok(match to.digits {
         Some(digits) => with_digits(values, to.ty, digits),
@@ -21,7 +23,7 @@ pub fn coerce(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: 
     })
 }
 
-fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let wanted = to.ty.arrow();
     if *array.data_type() == DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
@@ -114,7 +116,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ho
 }
 
 /// Rows that were made of their parts, and arrays of such.
-fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to.ty, array.data_type()) {
         (SqlType::Composite(id), DataType::Struct(_)) => match SqlType::of_rows(from) {
             Some(given) if can_cast(given, to.ty) => composed(array, from, id, Way::Assignment, home),
@@ -133,7 +135,14 @@ fn item_of(ty: SqlType) -> SqlType {
 }
 
 /// Arrays, each item as if it were assigned by itself.
-fn items(array: &ArrayRef, from: &Field, to: &ColumnDef, item: SqlType, table: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn items(
+    array: &ArrayRef,
+    from: &Field,
+    to: &ColumnDef,
+    item: SqlType,
+    table: &str,
+    home: &TimeContext<'_>,
+) -> Result<ArrayRef, ValueError> {
     let Some(SqlType::Array(given)) = SqlType::of_field(from) else {
         return Err(mismatch(from, to, table));
     };
@@ -170,7 +179,7 @@ fn mismatch(from: &Field, to: &ColumnDef, _table: &str) -> ValueError {
     error
 }
 
-fn from_text(array: &ArrayRef, to: &ColumnDef, from: &Field, table: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn from_text(array: &ArrayRef, to: &ColumnDef, from: &Field, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let text = cast(array, &DataType::Utf8View).map_err(|_| mismatch(from, to, table))?;
     let mut builder = ColumnBuilder::for_rows(to.ty, array.len());
     for value in text.as_string_view() {
@@ -209,7 +218,7 @@ pub(super) fn to_int(array: ArrayRef, ty: SqlType, mismatch: &dyn Fn() -> ValueE
 }
 
 /// Anything can be assigned to text.
-fn to_text(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn to_text(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let ty = SqlType::of_field(from).ok_or_else(|| mismatch(from, to, table))?;
     from_text(&text_of(&array, ty, home)?, to, from, table, home)
 }

@@ -40,7 +40,7 @@ const DAYS_END: i64 = 2_145_042_906;
 
 /// Where, when and by whom text is read and written: the zone of times that name none, when `now` and `today` are, and the session's style.
 #[derive(Clone, Debug)]
-pub struct Home<'a> {
+pub struct TimeContext<'a> {
     zone: Cow<'a, str>,
     /// Microseconds since 1970.
     now: i64,
@@ -55,25 +55,25 @@ pub struct Home<'a> {
     asked: Option<&'a AtomicU64>,
 }
 
-impl<'a> Home<'a> {
+impl<'a> TimeContext<'a> {
     /// A time zone, and the moment that is now, with the default style.
-    pub fn new(zone: impl Into<Cow<'a, str>>, now: i64) -> Home<'a> {
-        Home { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_at_rest: false, asked: None }
+    pub fn new(zone: impl Into<Cow<'a, str>>, now: i64) -> TimeContext<'a> {
+        TimeContext { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_at_rest: false, asked: None }
     }
 
     /// The same with a session's style.
-    pub fn styled(self, style: Style) -> Home<'a> {
-        Home { style, ..self }
+    pub fn styled(self, style: Style) -> TimeContext<'a> {
+        TimeContext { style, ..self }
     }
 
     /// The same with the types that this catalog has.
-    pub fn with_types_of(self, catalog: Arc<Catalog>) -> Home<'a> {
-        Home { catalog: Some(catalog), ..self }
+    pub fn with_types_of(self, catalog: Arc<Catalog>) -> TimeContext<'a> {
+        TimeContext { catalog: Some(catalog), ..self }
     }
 
     /// The same with a session's names of things.
-    pub fn with_names_of(self, objects: Option<Arc<dyn ObjectNames>>) -> Home<'a> {
-        Home { objects, ..self }
+    pub fn with_names_of(self, objects: Option<Arc<dyn ObjectNames>>) -> TimeContext<'a> {
+        TimeContext { objects, ..self }
     }
 
     /// Who knows the names of things. They change, and with the search path: what was made with them lasts as little as `today`.
@@ -88,8 +88,8 @@ impl<'a> Home<'a> {
     }
 
     /// For values within others, as they are kept.
-    pub(crate) fn at_rest(self) -> Home<'a> {
-        Home { zone: "UTC".into(), style: Style::default(), is_at_rest: true, ..self }
+    pub(crate) fn at_rest(self) -> TimeContext<'a> {
+        TimeContext { zone: "UTC".into(), style: Style::default(), is_at_rest: true, ..self }
     }
 
     pub(crate) fn is_at_rest(&self) -> bool {
@@ -97,13 +97,13 @@ impl<'a> Home<'a> {
     }
 
     /// Counts in `asked` when what is read depends on when it is read.
-    pub(crate) fn counting(self, asked: &'a AtomicU64) -> Home<'a> {
-        Home { asked: Some(asked), ..self }
+    pub(crate) fn counting(self, asked: &'a AtomicU64) -> TimeContext<'a> {
+        TimeContext { asked: Some(asked), ..self }
     }
 
     /// UTC, in 1970, in the default style: for text that says all by itself.
-    pub fn unknown() -> Home<'static> {
-        Home::new("UTC", 0)
+    pub fn unknown() -> TimeContext<'static> {
+        TimeContext::new("UTC", 0)
     }
 
     /// The name of the time zone.
@@ -148,7 +148,7 @@ pub fn is_relative(text: &str) -> bool {
     }
     let asked = AtomicU64::new(0);
     let [one, other, third] = [DateOrder::Mdy, DateOrder::Dmy, DateOrder::Ymd].map(|order| {
-        let home = Home::unknown().styled(Style { order, ..Style::default() }).counting(&asked);
+        let home = TimeContext::unknown().styled(Style { order, ..Style::default() }).counting(&asked);
         read::read_moment(text, &home).ok()
     });
     asked.load(Ordering::Relaxed) > 0 || one != other || other != third || super::interval::depends_on_style(text)
@@ -261,7 +261,7 @@ fn iso_moment(text: &str) -> Option<(i64, i64)> {
 }
 
 /// Days since 1970-01-01.
-pub(crate) fn parse_date(text: &str, home: &Home<'_>) -> Result<i32, ValueError> {
+pub(crate) fn parse_date(text: &str, home: &TimeContext<'_>) -> Result<i32, ValueError> {
     if let Some((days, _)) = iso_moment(text) {
         return Ok(days as i32);
     }
@@ -278,7 +278,7 @@ pub(crate) fn parse_date(text: &str, home: &Home<'_>) -> Result<i32, ValueError>
 }
 
 /// Microseconds since 1970-01-01; UTC for timestamptz (text without a zone is of the home's), local otherwise (a zone is ignored).
-pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &Home<'_>) -> Result<i64, ValueError> {
+pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &TimeContext<'_>) -> Result<i64, ValueError> {
     let said = match iso_moment(text) {
         Some((days, time)) => Said::Moment(Moment { days: Some(days), time, east: None }),
         None => read::read_moment(text, home).map_err(|wrong| wrong.of(ty, text))?,
@@ -308,7 +308,7 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &Home<'_>) -> Resul
 }
 
 /// Microseconds since midnight.
-pub(crate) fn parse_time(text: &str, home: &Home<'_>) -> Result<i64, ValueError> {
+pub(crate) fn parse_time(text: &str, home: &TimeContext<'_>) -> Result<i64, ValueError> {
     match iso_time(text.as_bytes()).filter(|_| !text.is_empty()) {
         Some(time) => Ok(time),
         None => read::read_time(text, home).map_err(|wrong| wrong.of(SqlType::Time, text)),
@@ -321,7 +321,7 @@ pub(crate) fn is_day(days: i64) -> bool {
 }
 
 /// Microseconds since midnight, and seconds east of UTC: without a zone those of the home's, on the day that is named or today.
-pub(super) fn parse_zoned_time(text: &str, home: &Home<'_>) -> Result<(i64, i64), ValueError> {
+pub(super) fn parse_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i64, i64), ValueError> {
     let (time, local, east) = read::read_zoned_time(text, home).map_err(|wrong| wrong.of(SqlType::Timetz, text))?;
     if let Some(east) = east {
         return Ok((time, east));

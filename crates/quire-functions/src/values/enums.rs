@@ -2,9 +2,9 @@
 
 use quire_types::{SqlType, TypeId};
 
-use super::{Home, ValueError};
+use super::{TimeContext, ValueError};
 
-impl Home<'_> {
+impl TimeContext<'_> {
     /// The labels of an enum, in the order of its values.
     pub(crate) fn labels(&self, id: TypeId) -> Result<&[String], ValueError> {
         let found = self.catalog().and_then(|catalog| catalog.types.get(id));

@@ -1,5 +1,6 @@
 //! Errors of input functions and casts.
 
+use quire_error::SqlError;
 use quire_types::SqlType;
 
 /// A value that a type does not take, in Postgres' words.
@@ -88,5 +89,22 @@ impl ValueError {
     /// 22001.
     pub(crate) fn too_long(ty: SqlType) -> ValueError {
         ValueError::new("22001", format!("value too long for type {}", ty.name()))
+    }
+}
+
+impl From<ValueError> for SqlError {
+    fn from(error: ValueError) -> SqlError {
+        let ValueError { code, message, detail, hint, context } = error;
+        let mut error = SqlError::new(code, message);
+        (error.detail, error.hint, error.context) = (detail, hint, context);
+        error
+    }
+}
+
+/// What a value is refused for has no place in a statement, and names no object.
+impl From<SqlError> for ValueError {
+    fn from(error: SqlError) -> ValueError {
+        let SqlError { code, message, detail, hint, context, .. } = error;
+        ValueError { code, message, detail, hint, context }
     }
 }

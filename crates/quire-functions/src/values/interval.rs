@@ -2,7 +2,7 @@
 
 use arrow::datatypes::IntervalMonthDayNano;
 
-use super::Home;
+use super::TimeContext;
 use super::style::{IntervalForm, Style};
 
 mod fields;
@@ -18,7 +18,7 @@ const DAYS_PER_MONTH: i128 = 30;
 
 /// Whether `intervalstyle` says what an interval is.
 pub(super) fn depends_on_style(text: &str) -> bool {
-    let read = |intervals| parse_interval(text, None, &Home::unknown().styled(Style { intervals, ..Style::default() })).ok();
+    let read = |intervals| parse_interval(text, None, &TimeContext::unknown().styled(Style { intervals, ..Style::default() })).ok();
     super::trimmed(text).starts_with('-') && read(IntervalForm::Postgres) != read(IntervalForm::SqlStandard)
 }
 

@@ -9,7 +9,7 @@ mod error;
 pub use error::ValueError;
 
 mod names;
-pub use names::{oid_of, seconds_modifier, sql_type_of_oid, type_name, typlen, typmod};
+pub use names::{oid_of, sql_type_of_oid, type_name, typlen, typmod};
 
 mod style;
 pub use style::{BytesForm, DateForm, DateOrder, IntervalForm, Style};
@@ -21,7 +21,7 @@ pub use builder::{ColumnBuilder, FieldRange, cut_name, normalize_text, parse_bin
 mod plain_forms;
 
 pub(crate) mod datetime;
-pub use datetime::{DAY_MICROS, Home, is_posix_zone, is_relative, write_timestamp_in};
+pub use datetime::{DAY_MICROS, TimeContext, is_posix_zone, is_relative, write_timestamp_in};
 
 mod enums;
 
@@ -42,7 +42,7 @@ pub(crate) use text::without_case;
 pub use text::{write_styled, write_text};
 
 pub(crate) mod seconds;
-pub use seconds::with_digits;
+pub use seconds::{with_digits, with_modifier};
 
 mod array_shape;
 pub use array_shape::{Arrays, DIMENSIONS_MAX, Dimension, ITEMS_MAX, MARKED_MIN, Shape, too_many_dimensions, too_many_items};
@@ -81,6 +81,7 @@ pub(crate) mod ranges;
 pub use ranges::{in_zone, may_bound_ranges};
 
 mod arrays;
+pub(crate) use arrays::map_elements;
 pub use arrays::{binary_items, write_binary_items};
 
 mod binary;

@@ -285,11 +285,6 @@ pub fn typlen(ty: SqlType) -> i16 {
     }
 }
 
-/// The modifier of a time with so many digits of a second. That of an interval says which fields it has, too: all of them.
-pub fn seconds_modifier(ty: SqlType, digits: u8) -> i32 {
-    if ty == SqlType::Interval { (0x7FFF << 16) | i32::from(digits) } else { digits.into() }
-}
-
 /// The type modifier (`atttypmod`), -1 for none.
 pub fn typmod(ty: SqlType) -> i32 {
     match ty {

@@ -6,15 +6,15 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewBuilder, Struc
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, TimeUnit, TimestampMicrosecondType};
-use quire_types::{SqlType, is_range};
+use quire_types::{SqlType, TypeId, is_range};
 
 use super::array_output::{delimiter, write_dimensions, write_item};
 use super::array_shape::Shape;
 use super::records::{parts, structs, write_part};
-use super::{Arrays, Home, Style, ValueError, in_zone, write_styled};
+use super::{Arrays, Style, TimeContext, ValueError, in_zone, write_styled};
 
 /// Arrays and rows as text.
-pub fn nested_text(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn nested_text(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let array = named(array, field, home)?;
     let field = with_type(field, &array);
     let mut out = StringViewBuilder::with_capacity(array.len());
@@ -32,7 +32,7 @@ pub fn nested_text(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<A
 }
 
 /// A value (not NULL) of a column as the session prints it, for the detail of an error or the text of a definition.
-pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, home: &Home<'_>) -> String {
+pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, home: &TimeContext<'_>) -> String {
     let (value, field) = (array.slice(row, 1), ty.field("", true));
     let mut text = vec![];
     match shown(&value, &field, home) {
@@ -49,16 +49,16 @@ fn with_type(field: &Field, array: &ArrayRef) -> Field {
 }
 
 /// Values of any type as a result has them: rows are structs, those of composite types, too, and moments are in the session's zone.
-pub fn shown(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     as_shown(array, field, home, false)
 }
 
 /// Likewise for one who wants text: values of `regclass` and its kind are their names.
-pub fn named(array: &ArrayRef, field: &Field, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn named(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     as_shown(array, field, home, true)
 }
 
-fn as_shown(array: &ArrayRef, field: &Field, home: &Home<'_>, has_names: bool) -> Result<ArrayRef, ValueError> {
+fn as_shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, has_names: bool) -> Result<ArrayRef, ValueError> {
     let shown = |array: &ArrayRef, field: &Field, home| as_shown(array, field, home, has_names);
     let failed = |error: arrow::error::ArrowError| ValueError::new("42846", error.to_string());
     match array.data_type() {
@@ -87,6 +87,8 @@ fn as_shown(array: &ArrayRef, field: &Field, home: &Home<'_>, has_names: bool) -
             structs(fields, columns, rows.nulls().cloned(), rows.len())
         }
         _ => match SqlType::of_field(field) {
+            // A record whose fields are not known beforehand is held as the text that it shows.
+            Some(SqlType::Composite(TypeId::RECORD)) => Ok(array.clone()),
             Some(SqlType::Composite(id)) => shown(&parts(array, id, home)?, field, home),
             Some(SqlType::Reg(of)) if has_names => Ok(home.object_names(of, array)),
             ty => Ok(at_home(cast(array, &ty.unwrap_or(SqlType::Text).arrow()).map_err(failed)?, home)),
@@ -95,7 +97,7 @@ fn as_shown(array: &ArrayRef, field: &Field, home: &Home<'_>, has_names: bool) -
 }
 
 /// Timestamps with time zone as they are shown in the session's.
-fn at_home(array: ArrayRef, home: &Home<'_>) -> ArrayRef {
+fn at_home(array: ArrayRef, home: &TimeContext<'_>) -> ArrayRef {
     match array.data_type() {
         DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
             Arc::new(array.as_primitive::<TimestampMicrosecondType>().clone().with_timezone(home.zone()))

@@ -8,7 +8,7 @@ use arrow::datatypes::Int64Type;
 use quire_types::Reg;
 
 use super::builder::oid;
-use super::{Home, ValueError};
+use super::{TimeContext, ValueError};
 
 /// What things are called under a session's search path. The catalogs, which are above this crate, tell it.
 pub trait ObjectNames: fmt::Debug + Send + Sync {
@@ -19,7 +19,7 @@ pub trait ObjectNames: fmt::Debug + Send + Sync {
     fn names(&self, of: Reg, oids: &Int64Array) -> StringViewArray;
 }
 
-impl Home<'_> {
+impl TimeContext<'_> {
     /// The input function: of a name, a number, or `-` for none.
     pub(super) fn object_oid(&self, of: Reg, text: &str) -> Result<i64, ValueError> {
         if text == "-" {

@@ -15,12 +15,14 @@ use quire_types::{AttributeDef, ColumnDef, ColumnId, SqlType, TypeId};
 
 use super::array_output::{is_blank, trimmed};
 use super::cast::{can_cast, cast_to};
-use super::{ColumnBuilder, Home, ValueError, binary, coerce, oid_of, parse_binary, parse_text, sql_type_of_oid, write_binary, write_text};
+use super::{
+    ColumnBuilder, TimeContext, ValueError, binary, coerce, oid_of, parse_binary, parse_text, sql_type_of_oid, write_binary, write_text,
+};
 
 /// On a part's field: the domain that it is of.
 const OF_DOMAIN: &str = "quire.domain";
 
-impl Home<'_> {
+impl TimeContext<'_> {
     /// The parts of a composite type's values, those that were dropped among them.
     pub(crate) fn attributes(&self, id: TypeId) -> Result<Cow<'_, [AttributeDef]>, ValueError> {
         if id == TypeId::RECORD {
@@ -133,7 +135,7 @@ fn kept_row(columns: &[Option<Column>], row: usize) -> String {
 }
 
 /// What is kept of a value that was given as text.
-pub(super) fn kept_of_text(id: TypeId, text: &str, home: &Home<'_>) -> Result<String, ValueError> {
+pub(super) fn kept_of_text(id: TypeId, text: &str, home: &TimeContext<'_>) -> Result<String, ValueError> {
     if home.is_at_rest() {
         return Ok(text.to_string());
     }
@@ -148,7 +150,7 @@ pub(super) fn kept_of_text(id: TypeId, text: &str, home: &Home<'_>) -> Result<St
 }
 
 /// What is kept of a value in its binary form: the number of its parts, and of each the type, the length and the value.
-pub(super) fn kept_of_binary(id: TypeId, bytes: &[u8], home: &Home<'_>) -> Result<String, ValueError> {
+pub(super) fn kept_of_binary(id: TypeId, bytes: &[u8], home: &TimeContext<'_>) -> Result<String, ValueError> {
     let attributes = home.attributes(id)?;
     let mut rest = bytes;
     let mut next = |length: usize| {
@@ -192,7 +194,7 @@ pub(super) fn structs(fields: Vec<Field>, columns: Vec<ArrayRef>, nulls: Option<
 }
 
 /// The values of a composite type, as structs of what the type has now.
-pub fn parts(values: &ArrayRef, id: TypeId, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub fn parts(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = home.attributes(id)?;
     let texts = texts_of(values)?;
     let (mut fields, mut columns) = (vec![], vec![]);
@@ -233,7 +235,7 @@ fn attribute_named<'a>(attributes: &'a [AttributeDef], name: &str, id: TypeId) -
 }
 
 /// One part of the values of a composite type.
-pub(crate) fn part(values: &ArrayRef, id: TypeId, name: &str, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub(crate) fn part(values: &ArrayRef, id: TypeId, name: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = home.attributes(id)?;
     let (place, attribute) = attribute_named(&attributes, name, id)?;
     let mut column = ColumnBuilder::for_rows(attribute.ty, values.len());
@@ -258,7 +260,7 @@ pub(crate) enum Way {
 }
 
 /// Structs as values of a composite type: by their order, whatever their fields are called.
-pub(crate) fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub(crate) fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = home.attributes(id)?;
     let rows = rows.as_struct();
     let refused = |detail: String| {
@@ -268,7 +270,9 @@ pub(crate) fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home
         error
     };
     let expected = present(&attributes).count();
-    if rows.num_columns() != expected {
+    // A whole row in a view of an earlier release lacks the columns that its table got later.
+    let is_earlier_row = rows.num_columns() < expected && SqlType::of_rows(from) == Some(SqlType::Composite(id));
+    if rows.num_columns() != expected && !is_earlier_row {
         let how = if rows.num_columns() < expected { "few" } else { "many" };
         return Err(refused(format!("Input has too {how} columns.")));
     }
@@ -293,32 +297,17 @@ pub(crate) fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home
     Ok(Arc::new(out.finish()))
 }
 
-/// The values of a composite type with others in one part, which may be a part of a part. They can be of any type that can be assigned to it. NULL
-/// becomes a row.
-pub(crate) fn with_part(
-    values: &ArrayRef,
-    id: TypeId,
-    path: &[&str],
-    new: (&ArrayRef, &Field),
-    home: &Home<'_>,
-) -> Result<ArrayRef, ValueError> {
+/// Replaces one attribute by values of its type. A NULL counts as a row of NULLs.
+pub(crate) fn with_part(values: &ArrayRef, id: TypeId, name: &str, new: &ArrayRef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = home.attributes(id)?;
-    let [name, within @ ..] = path else { return Ok(new.0.clone()) };
+
     let (place, attribute) = attribute_named(&attributes, name, id)?;
-    let new = match attribute.ty {
-        SqlType::Composite(inner) if !within.is_empty() => with_part(&part(values, id, name, home)?, inner, within, new, home)?,
-        ty if !within.is_empty() => {
-            let (field, ty) = (within[0], ty.unbounded_name());
-            let what = format!("cannot assign to field \"{field}\" of column \"{name}\" because its type {ty} is not a composite type");
-            return Err(ValueError::new("42804", what));
-        }
-        ty => coerce(new.0.clone(), new.1, &ColumnDef::new(ColumnId(0), *name, ty), "", home)?,
-    };
+
     let mut out = StringViewBuilder::with_capacity(values.len());
     for (row, text) in texts_of(values)?.as_string_view().iter().enumerate() {
         let mut parts = text.map(parts_of_kept).transpose()?.unwrap_or_default();
         parts.resize(attributes.len(), None);
-        parts[place] = new.is_valid(row).then(|| kept_part(&new, row, attribute.ty));
+        parts[place] = new.is_valid(row).then(|| kept_part(new, row, attribute.ty));
         out.append_value(joined(&parts));
     }
     Ok(Arc::new(out.finish()))
@@ -334,7 +323,7 @@ fn kept_part(values: &ArrayRef, row: usize, ty: SqlType) -> String {
 pub(crate) fn filled(
     id: TypeId,
     base: Option<&str>,
-    home: &Home<'_>,
+    home: &TimeContext<'_>,
     given: impl Fn(&AttributeDef) -> Result<Option<Option<String>>, ValueError>,
 ) -> Result<String, ValueError> {
     let attributes = home.attributes(id)?;

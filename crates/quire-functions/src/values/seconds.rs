@@ -1,11 +1,14 @@
 //! `timestamp(3)` and its kind: values with fewer digits of a second.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, FixedSizeBinaryBuilder};
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType};
 use quire_types::{SqlType, TIMETZ_BYTES};
 
+use super::arrays::map_elements;
+use super::interval::Field;
 use super::timetz::ZonedTime;
 
 /// When 2000 began, from which PostgreSQL counts moments.
@@ -40,9 +43,37 @@ pub(crate) fn rounded_span(span: IntervalMonthDayNano, digits: i32) -> IntervalM
     IntervalMonthDayNano { nanoseconds: rounded.saturating_mul(1000), ..span }
 }
 
-/// A column's values with so many digits; those of other types as they are.
+/// Applies a column's `digits`. The low three bits are the precision. The others are 0, or the place of an interval's fields, from 1.
 pub fn with_digits(array: ArrayRef, ty: SqlType, digits: u8) -> ArrayRef {
-    let digits = i32::from(digits);
+    use Field::{Day, Hour, Minute, Month, Second, Year};
+    const LAST_FIELDS: [Field; 14] = [Second, Year, Month, Day, Hour, Minute, Second, Month, Hour, Minute, Second, Minute, Second, Second];
+    fitted(array, ty, i32::from(digits & 7), LAST_FIELDS.get(usize::from(digits >> 3)).copied().unwrap_or(Second))
+}
+
+/// Applies PostgreSQL's type modifier to times, timestamps, intervals, or their arrays.
+pub fn with_modifier(array: ArrayRef, modifier: i32) -> ArrayRef {
+    const BITS: [(Field, i32); 6] =
+        [(Field::Second, 28), (Field::Minute, 27), (Field::Hour, 26), (Field::Day, 19), (Field::Month, 17), (Field::Year, 18)];
+    let Some(ty) = SqlType::of_arrow(array.data_type()).filter(|_| modifier >= 0) else { return array };
+    let last = BITS.into_iter().find(|(_, bit)| modifier & (1 << bit) != 0).map_or(Field::Second, |(field, _)| field);
+    fitted(array, ty, modifier & 0xFFFF, last)
+}
+
+/// Drops what is smaller than an interval's last field.
+fn truncated(span: IntervalMonthDayNano, last: Field) -> IntervalMonthDayNano {
+    const MINUTE_NANOS: i64 = 60_000_000_000;
+    let whole = |unit: i64| IntervalMonthDayNano { nanoseconds: span.nanoseconds / unit * unit, ..span };
+    match last {
+        Field::Year => IntervalMonthDayNano::new(span.months / 12 * 12, 0, 0),
+        Field::Month => IntervalMonthDayNano::new(span.months, 0, 0),
+        Field::Day => IntervalMonthDayNano::new(span.months, span.days, 0),
+        Field::Hour => whole(60 * MINUTE_NANOS),
+        Field::Minute => whole(MINUTE_NANOS),
+        Field::Second => span,
+    }
+}
+
+fn fitted(array: ArrayRef, ty: SqlType, digits: i32, last: Field) -> ArrayRef {
     match ty {
         SqlType::Time => {
             Arc::new(array.as_primitive::<Time64MicrosecondType>().unary::<_, Time64MicrosecondType>(|v| rounded_time(v, digits)))
@@ -51,9 +82,11 @@ pub fn with_digits(array: ArrayRef, ty: SqlType, digits: u8) -> ArrayRef {
             let moments = array.as_primitive::<TimestampMicrosecondType>();
             Arc::new(moments.unary::<_, TimestampMicrosecondType>(|v| rounded_moment(v, digits)).with_data_type(array.data_type().clone()))
         }
-        SqlType::Interval => {
-            Arc::new(array.as_primitive::<IntervalMonthDayNanoType>().unary::<_, IntervalMonthDayNanoType>(|v| rounded_span(v, digits)))
-        }
+        SqlType::Interval => Arc::new(
+            array
+                .as_primitive::<IntervalMonthDayNanoType>()
+                .unary::<_, IntervalMonthDayNanoType>(|v| rounded_span(truncated(v, last), digits)),
+        ),
         SqlType::Timetz => {
             let mut out = FixedSizeBinaryBuilder::with_capacity(array.len(), TIMETZ_BYTES);
             for value in array.as_fixed_size_binary() {
@@ -64,6 +97,11 @@ pub fn with_digits(array: ArrayRef, ty: SqlType, digits: u8) -> ArrayRef {
                 }
             }
             Arc::new(out.finish())
+        }
+        SqlType::Array(element) => {
+            let Ok(arrays) =
+                map_elements::<Infallible>(array.as_list(), &|elements| Ok(fitted(elements.clone(), element.ty(), digits, last)));
+            arrays
         }
         _ => array,
     }

@@ -7,12 +7,12 @@ use proptest::prelude::*;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
 use super::datetime::{reference_date, write_date};
-use super::{Home, Style, coerce, parse_binary, write_binary, write_text};
+use super::{Style, TimeContext, coerce, parse_binary, write_binary, write_text};
 
 const NUMERIC: SqlType = SqlType::Numeric { precision: 5, scale: 2 };
 
 fn parse_text(ty: SqlType, text: &str) -> Result<ArrayRef, super::ValueError> {
-    super::parse_text(ty, text, &Home::unknown())
+    super::parse_text(ty, text, &TimeContext::unknown())
 }
 
 fn shown(array: &ArrayRef, ty: SqlType) -> String {
@@ -28,7 +28,7 @@ fn check(ty: SqlType, cases: &[(&str, &str)]) {
             Ok(array) => {
                 let mut binary = vec![];
                 write_binary(&array, 0, ty, &mut binary);
-                let back = parse_binary(ty, &binary, &Home::unknown()).unwrap();
+                let back = parse_binary(ty, &binary, &TimeContext::unknown()).unwrap();
                 assert_eq!(shown(&back, ty), shown(&array, ty), "binary form of {text}");
                 shown(&array, ty)
             }
@@ -175,7 +175,7 @@ fn values_read_and_print_as_in_postgres() {
 #[test]
 fn dates_and_times_are_read_at_home() {
     // 2024-07-01 05:06:07 UTC, when it is still the day before in Los Angeles.
-    let home = Home::new("America/Los_Angeles", 1_719_810_367_000_000);
+    let home = TimeContext::new("America/Los_Angeles", 1_719_810_367_000_000);
     let read = |ty: SqlType, text: &str| match super::parse_text(ty, text, &home) {
         Ok(array) => shown(&array, ty),
         Err(e) => format!("ERROR {} {}", e.code, e.message),
@@ -204,7 +204,7 @@ fn assignments_convert_and_refuse_as_in_postgres() {
     let column = |ty| ColumnDef::new(ColumnId(1), "c", ty);
     let assign = |array: ArrayRef, ty: SqlType| {
         let field = arrow::datatypes::Field::new("x", array.data_type().clone(), true);
-        match coerce(array, &field, &column(ty), "t", &Home::unknown()) {
+        match coerce(array, &field, &column(ty), "t", &TimeContext::unknown()) {
             Ok(array) => (0..array.len()).map(|_| shown(&array, ty)).next().unwrap(),
             Err(e) => format!("ERROR {} {}", e.code, e.message),
         }
@@ -235,7 +235,7 @@ proptest! {
         prop_assert_eq!(&parse_text(ty, &text).unwrap(), &array);
         let mut binary = vec![];
         write_binary(&array, 0, ty, &mut binary);
-        prop_assert_eq!(&parse_binary(ty, &binary, &Home::unknown()).unwrap(), &array);
+        prop_assert_eq!(&parse_binary(ty, &binary, &TimeContext::unknown()).unwrap(), &array);
 
         let mut date = vec![];
         write_date(days, Style::default(), &mut date);
@@ -252,7 +252,7 @@ proptest! {
     fn no_text_and_no_bytes_panic(text in ".{0,30}", bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         for ty in [SqlType::Bool, SqlType::Int4, NUMERIC, SqlType::Float8, SqlType::Bytea, SqlType::Date, SqlType::Time, SqlType::Timestamptz, SqlType::Interval, SqlType::Uuid, SqlType::Json, SqlType::Char(3)] {
             drop(parse_text(ty, &text));
-            drop(parse_binary(ty, &bytes, &Home::unknown()));
+            drop(parse_binary(ty, &bytes, &TimeContext::unknown()));
         }
     }
 }

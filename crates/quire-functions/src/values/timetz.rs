@@ -8,7 +8,7 @@ use quire_types::TIMETZ_BYTES;
 
 use super::ValueError;
 use super::binary::exactly;
-use super::datetime::{DAY_MICROS, Home, MICROS, Zone, parse_zoned_time, write_offset, write_time};
+use super::datetime::{DAY_MICROS, MICROS, TimeContext, Zone, parse_zoned_time, write_offset, write_time};
 
 /// Seconds that a zone may be from UTC: less than 16 hours.
 const WEST: std::ops::RangeInclusive<i32> = -57_599..=57_599;
@@ -60,7 +60,7 @@ impl ZonedTime {
     }
 }
 
-pub(super) fn read(text: &str, home: &Home<'_>) -> Result<ZonedTime, ValueError> {
+pub(super) fn read(text: &str, home: &TimeContext<'_>) -> Result<ZonedTime, ValueError> {
     let (time, east) = parse_zoned_time(text, home)?;
     Ok(ZonedTime { time, west: -(east as i32) })
 }
@@ -96,7 +96,7 @@ pub(crate) fn zoned_times(times: impl Iterator<Item = Option<ZonedTime>>) -> Arr
 }
 
 /// Times of day in the session's zone today, or moments there.
-pub(super) fn from_others(array: &ArrayRef, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub(super) fn from_others(array: &ArrayRef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let unknown = || ValueError::new("22023", format!("time zone \"{}\" not recognized", home.zone()));
     let zone = Zone::parse(home.zone()).ok_or_else(unknown)?;
     if let Some(times) = array.as_primitive_opt::<Time64MicrosecondType>() {
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn times_sort_by_what_is_earlier() {
-        let home = Home::new("UTC", 0);
+        let home = TimeContext::new("UTC", 0);
         let bytes = |text: &str| read(text, &home).expect(text).to_bytes();
         let sorted = ["00:30+15", "12:00+01", "11:00+00", "11:30+00", "12:00-01", "24:00-15:59:59"];
         for pair in sorted.windows(2) {

@@ -304,13 +304,16 @@ fn like(like: &Like, schema: &DFSchema, input: &Estimate) -> f64 {
     if like.negated { 1.0 - matches } else { matches }
 }
 
-/// The column that an expression is, casts seen through: they keep how many values there are, and their order.
+/// The column that an expression is, casts and comparison keys seen through: they keep how many values there are, and their order.
 pub(super) fn column_index(expr: &Expr, schema: &DFSchema) -> Option<usize> {
     match expr {
         Expr::Column(column) => schema.maybe_index_of_column(column),
         Expr::Alias(alias) => column_index(&alias.expr, schema),
         Expr::Cast(cast) => column_index(&cast.expr, schema),
         Expr::TryCast(cast) => column_index(&cast.expr, schema),
+        Expr::ScalarFunction(call) if matches!(call.name(), "quire_canonical" | "quire_key" | "quire_jsonb_key") => {
+            column_index(call.args.first()?, schema)
+        }
         _ => None,
     }
 }

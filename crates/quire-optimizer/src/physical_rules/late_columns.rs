@@ -22,8 +22,8 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext, replace_children_if_necessary};
 use quire_walk::Walk;
 
-use crate::held_back::CAST;
-use crate::{OptimizerOptions, USER_FUNCTION, refuses_values};
+use crate::held_back::{CAST, refuses_values};
+use crate::{OptimizerOptions, USER_FUNCTION};
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -88,7 +88,8 @@ fn gives_all(node: &Arc<dyn ExecutionPlan>) -> bool {
 fn is_sorted_by(groups: &AggregateExec, column: usize, order: SortOptions) -> bool {
     let [(key, _)] = groups.group_expr().expr() else { return false };
     let Ok(key_type) = key.data_type(&groups.input().schema()) else { return false };
-    if groups.group_expr().has_grouping_set() || groups.filter_expr().iter().any(Option::is_some) {
+    // The operator panics at a key that is NaN, which it does not find again.
+    if key_type.is_floating() || groups.group_expr().has_grouping_set() || groups.filter_expr().iter().any(Option::is_some) {
         return false;
     }
     let [function] = groups.aggr_expr() else {

@@ -264,7 +264,7 @@ impl Parser<'_> {
         }
         let query = Arc::new(self.statement_until_end()?);
         self.scope = self.scope.outer();
-        let cursor = Scalar { ty: SqlType::Text, name: "refcursor".into(), has_own_cast: false };
+        let cursor = Scalar::cursor();
         let id = self.declare(name, Type::Scalar(cursor), line);
         let variable = &mut self.variables[id.0];
         variable.cursor = Some(Cursor { query, arguments, scroll });

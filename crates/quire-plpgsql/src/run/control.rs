@@ -208,13 +208,13 @@ impl<'f> Frame<'f, '_> {
         let (mut rows, cursor) = match source {
             Source::Query(query) => {
                 let prepared = self.prepared(query)?;
-                let values = self.parameters(prepared).map_err(|error| super::evaluate::shown_in(error, query))?;
+                let values = self.parameters(prepared);
                 let rows = self.host.rows(Query::Prepared(prepared), values).await;
                 (rows.map_err(|error| super::evaluate::shown_in(error, query))?, None)
             }
             Source::Text { text, using } => {
                 let (text, values) = self.put_together(text, using).await?;
-                let rows = self.host.rows(Query::Text(&text), values).await;
+                let rows = self.host.rows(Query::Text(&text), values.into()).await;
                 (rows.map_err(|error| super::evaluate::shown_in_text(error, &text))?, None)
             }
             Source::Cursor { variable, .. } => {

@@ -41,7 +41,7 @@ impl<'f> Frame<'f, '_> {
             Source::Query(query) => (query, scroll),
             Source::Text { text, using } => {
                 let (text, values) = self.put_together(text, using).await?;
-                let opened = self.host.open(name.as_deref(), Query::Text(&text), values, scroll).await;
+                let opened = self.host.open(name.as_deref(), Query::Text(&text), values.into(), scroll).await;
                 return self.named(id, opened.map_err(|error| shown_in_text(error, &text))?);
             }
             Source::Cursor { variable, arguments } => {
@@ -55,7 +55,7 @@ impl<'f> Frame<'f, '_> {
             }
         };
         let prepared = self.prepared(query)?;
-        let values = self.parameters(prepared).map_err(|error| shown_in(error, query))?;
+        let values = self.parameters(prepared);
         let opened = self.host.open(name.as_deref(), Query::Prepared(prepared), values, scroll).await;
         self.named(id, opened.map_err(|error| shown_in(error, query))?)
     }

@@ -4,7 +4,7 @@ use quire_types::SqlType;
 
 use super::{Frame, store};
 use crate::error::Error;
-use crate::host::{Outcome, Query};
+use crate::host::{Arguments, Mention, Outcome, Query};
 use crate::parser::Sql;
 use crate::scope::Reference;
 use crate::simple::Variables;
@@ -76,23 +76,40 @@ impl<'f> Frame<'f, '_> {
         if let Some(prepared) = expression.prepared.get() {
             return Ok(prepared);
         }
-        let is_statement = expression.kind == Sql::Statement;
-        let prepared = self.host.prepare(&expression.text, is_statement, &expression.scope, self.function.conflict);
-        let prepared = prepared.map_err(|error| shown_in(error, expression))?;
-        Ok(expression.prepared.get_or_init(|| prepared))
+        let (mentions, references) = (expression.scope.mentioned_in(&expression.text)?.into_iter())
+            .map(|(name, reference)| (Mention { name, declared: self.declared(&reference) }, reference))
+            .unzip();
+        let plan = self.host.prepare(&expression.text, expression.kind, mentions, self.function.conflict);
+        let plan = plan.map_err(|error| shown_in(error, expression))?;
+        Ok(expression.prepared.get_or_init(|| Prepared { references, plan }))
+    }
+
+    fn declared(&self, reference: &Reference) -> Option<(u32, i32)> {
+        match (&self.function.variables[reference.variable.0].ty, &reference.field) {
+            (Type::Scalar(scalar), None) => scalar.declared,
+            (Type::Row(row), Some(field)) => row.fields.iter().find(|(name, _)| name == field)?.1.declared,
+            _ => None,
+        }
     }
 
     /// The values that SQL wants of its variables.
-    pub(super) fn parameters(&self, prepared: &Prepared) -> Result<Vec<Value>, Error> {
-        prepared.references.iter().map(|reference| self.referenced(reference)).collect()
+    pub(super) fn parameters(&self, prepared: &Prepared) -> Arguments {
+        let mut missing = vec![];
+        let values = prepared.references.iter().enumerate().map(|(at, reference)| {
+            self.referenced(reference).unwrap_or_else(|error| {
+                missing.push((at, error));
+                Value::null(SqlType::Text)
+            })
+        });
+        Arguments { values: values.collect(), missing }
     }
 
     fn referenced(&self, reference: &Reference) -> Result<Value, Error> {
-        if reference.field.is_none() && !reference.is_spread {
-            return Ok(self.values[reference.variable.0].clone());
-        }
         let value = self.with_fields(reference.variable);
-        let Some(field) = &reference.field else { return Ok(value.into_owned()) };
+        let Some(field) = &reference.field else {
+            // The row that a trigger lacks is NULL, and yet of the table's type.
+            return Ok(Value { ty: value.ty, datum: self.values[reference.variable.0].datum.clone() });
+        };
         let name = &self.function.variables[reference.variable.0].name;
         let is_record = self.function.variables[reference.variable.0].ty == Type::Record;
         match &value.datum {
@@ -107,8 +124,8 @@ impl<'f> Frame<'f, '_> {
     /// Runs SQL of the function, and keeps so many rows.
     pub(super) async fn query(&mut self, expression: &'f Expression, rows_max: usize) -> Result<Outcome, Error> {
         let prepared = self.prepared(expression)?;
-        let values = self.parameters(prepared).map_err(|error| shown_in(error, expression))?;
-        let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !values.is_empty();
+        let values = self.parameters(prepared);
+        let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !prepared.references.is_empty();
         let outcome = self.host.run(Query::Prepared(prepared), values, rows_max).await;
         outcome.map_err(|error| match is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") {
             // PostgreSQL computes it without a query around it.

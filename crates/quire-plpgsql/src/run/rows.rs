@@ -54,7 +54,7 @@ impl<'f> Frame<'f, '_> {
             let name = &self.function.variables[reference.variable.0].name;
             reference.field.as_ref().map_or_else(|| name.to_string(), |field| format!("{name}.{field}"))
         });
-        let (named, values) = (named.collect::<Vec<_>>(), self.parameters(prepared)?);
+        let (named, values) = (named.collect::<Vec<_>>(), self.parameters(prepared).values);
         self.listed(named.into_iter().zip(values))
     }
 
@@ -92,7 +92,7 @@ impl<'f> Frame<'f, '_> {
             (Some(_), true) => self.listed(values.iter().enumerate().map(|(at, value)| (format!("${}", at + 1), value.clone())))?,
             _ => None,
         };
-        let outcome = self.host.run(Query::Text(&text), values, rows_wanted(into, false)).await;
+        let outcome = self.host.run(Query::Text(&text), values.into(), rows_wanted(into, false)).await;
         let outcome = outcome.map_err(|error| shown_in_text(error, &text))?;
         self.row_count = outcome.count;
         if let Some(into) = into {
@@ -112,7 +112,8 @@ impl<'f> Frame<'f, '_> {
     pub(super) async fn call_statement(&mut self, statement: &'f Expression) -> Result<Flow, Error> {
         let Some(results) = self.query(statement, 1).await?.rows.pop() else { return Ok(Flow::Next) };
         let call = self.prepared(statement)?;
-        for (given, value) in self.host.results_of(call)?.into_iter().zip(results) {
+        let values = self.parameters(call);
+        for (given, value) in self.host.results_of(call, values)?.into_iter().zip(results) {
             if let Some(Reference { variable, field, .. }) = given.and_then(|given| call.references.get(given)) {
                 self.store_at(&Place { variable: *variable, field: field.clone() }, value).await?;
             }
@@ -163,12 +164,12 @@ impl<'f> Frame<'f, '_> {
         let mut rows = match source {
             Source::Text { text, using } => {
                 let (text, values) = self.put_together(text, using).await?;
-                let rows = self.host.rows(Query::Text(&text), values).await;
+                let rows = self.host.rows(Query::Text(&text), values.into()).await;
                 rows.map_err(|error| shown_in_text(error, &text))?
             }
             Source::Query(query) => {
                 let prepared = self.prepared(query)?;
-                let values = self.parameters(prepared).map_err(|error| shown_in(error, query))?;
+                let values = self.parameters(prepared);
                 let rows = self.host.rows(Query::Prepared(prepared), values).await;
                 rows.map_err(|error| shown_in(error, query))?
             }

@@ -237,18 +237,17 @@ impl<'f> Frame<'f, '_> {
                 Subscript::Field(name) => Part::Field(name.clone()),
             });
         }
-        let (scalar, whole) = match &place.field {
+        let whole = match &place.field {
             Some(field) => {
                 let (scalar, row) = self.field(place.variable, field)?;
-                let whole = field_of(&row, field).cloned().unwrap_or(Value::null(scalar.ty));
-                (scalar, whole)
+                field_of(&row, field).cloned().unwrap_or(Value::null(scalar.ty))
             }
             None => match &self.function.variables[place.variable.0].ty {
-                Type::Scalar(scalar) => (scalar.clone(), self.values[place.variable.0].clone()),
+                Type::Scalar(_) => self.values[place.variable.0].clone(),
                 _ => return Err(Error::new("42804", "cannot subscript type record because it does not support subscripting")),
             },
         };
-        let whole = self.host.replace(whole, &scalar, known, value).await?;
+        let whole = self.host.replace(&whole, &known, &value)?;
         self.store_at(place, whole).await
     }
 }

@@ -3,7 +3,7 @@
 use arrow::array::AsArray;
 use arrow::datatypes::{IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quire_client::PastPoint;
-use quire_functions::values::{DAY_MICROS, Home, parse_text, write_timestamp_in};
+use quire_functions::values::{DAY_MICROS, TimeContext, parse_text, write_timestamp_in};
 use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
 
 use crate::SqlError;
@@ -15,7 +15,7 @@ const LSN: &str = "lsn";
 pub(crate) const SNAPSHOT_LOCKS: DatabaseId = DatabaseId(u32::MAX);
 
 /// What the setting says, as it is kept: `lsn` and a number, or a time that is the same in every zone. Empty is now.
-pub(crate) fn normalized(text: &str, home: &Home<'_>) -> Option<String> {
+pub(crate) fn normalized(text: &str, home: &TimeContext<'_>) -> Option<String> {
     let text = text.trim();
     if text.is_empty() {
         return Some(String::new());
@@ -32,11 +32,11 @@ pub(crate) fn normalized(text: &str, home: &Home<'_>) -> Option<String> {
 
 /// The point that a kept value stands for; `None` is now.
 pub(crate) fn point(kept: &str) -> Option<PastPoint> {
-    read(kept, &Home::new("UTC", 0))
+    read(kept, &TimeContext::new("UTC", 0))
 }
 
 /// The point of a clause AS OF: a value of the setting, or a negative interval that counts from `now`, in microseconds since 1970.
-pub(crate) fn of_clause(text: &str, home: &Home<'_>, now: i64) -> Result<PastPoint, SqlError> {
+pub(crate) fn of_clause(text: &str, home: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
     let ago = || {
         let interval = parse_text(SqlType::Interval, text, home).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
         let days = i64::from(interval.months) * 30 + i64::from(interval.days);
@@ -71,7 +71,7 @@ pub(crate) fn setting(lsn: Lsn) -> String {
     format!("{LSN} {lsn}")
 }
 
-fn read(text: &str, home: &Home<'_>) -> Option<PastPoint> {
+fn read(text: &str, home: &TimeContext<'_>) -> Option<PastPoint> {
     if let Some(number) = text.get(..LSN.len()).filter(|word| word.eq_ignore_ascii_case(LSN)).map(|_| text[LSN.len()..].trim()) {
         return number.parse().ok().map(|lsn| PastPoint::Lsn(Lsn(lsn)));
     }
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_point_is_a_time_or_an_lsn() {
-        let home = Home::new("Europe/Berlin", 0);
+        let home = TimeContext::new("Europe/Berlin", 0);
         for (said, kept) in [
             ("", Some("")),
             ("lsn 123", Some("lsn 123")),

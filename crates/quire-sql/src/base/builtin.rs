@@ -1,5 +1,6 @@
 //! Names and ids of the built-in database, owner, schemas and extensions.
 
+pub(crate) use quire_binder::names::{TEMP_ALIAS, TEMP_SCHEMA};
 use quire_types::SchemaId;
 
 /// What the planner calls every session's database, and what the first one is called.
@@ -54,12 +55,6 @@ pub(crate) const INFORMATION_SCHEMA: SchemaId = SchemaId(13_960);
 /// The schemas that every database has. There is nothing in `pg_toast`.
 pub(crate) const SYSTEM_SCHEMAS: [(SchemaId, &str); 3] =
     [(SchemaId(99), "pg_toast"), (PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];
-
-/// The schema of the session's temporary tables, in its own view of the catalog: the last id below those of users' objects.
-pub(crate) const TEMP_SCHEMA: SchemaId = SchemaId(16_383);
-
-/// What sessions may call theirs.
-pub(crate) const TEMP_ALIAS: &str = "pg_temp";
 
 /// The collations of PostgreSQL's that order text by its bytes, as Quire does everywhere.
 pub(crate) const COLLATIONS: [&str; 5] = ["default", "C", "POSIX", "ucs_basic", "C.utf8"];

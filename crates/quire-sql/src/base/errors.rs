@@ -1,6 +1,5 @@
 //! Errors of the layers below, in Postgres' terms.
 
-use datafusion::common::{Diagnostic, SchemaError};
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use quire_client::ClientError;
@@ -148,8 +147,7 @@ fn line_and_column(text: &str) -> Option<(u64, u64)> {
 /// An error of planning or execution.
 pub(crate) fn datafusion_error(error: DataFusionError) -> SqlError {
     match error {
-        DataFusionError::Context(_, inner) => datafusion_error(*inner),
-        DataFusionError::Diagnostic(diagnostic, inner) => placed(&diagnostic, datafusion_error(*inner)),
+        DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => datafusion_error(*inner),
         DataFusionError::Shared(inner) => shared_error(&inner),
         DataFusionError::Collection(mut errors) if !errors.is_empty() => datafusion_error(errors.swap_remove(0)),
         DataFusionError::SQL(error, _) => parser_error(&error, ""),
@@ -164,38 +162,23 @@ pub(crate) fn datafusion_error(error: DataFusionError) -> SqlError {
     }
 }
 
-/// An error at the place that the planner noted.
-fn placed(diagnostic: &Diagnostic, error: SqlError) -> SqlError {
-    match diagnostic.span {
-        Some(span) if matches!(error.code, "42703" | "42702" | "42883" | "42803") => error.or_at_place(span.start.line, span.start.column),
-        _ => error,
-    }
-}
-
 fn shared_error(error: &DataFusionError) -> SqlError {
     match error {
-        DataFusionError::Context(_, inner) => shared_error(inner),
-        DataFusionError::Diagnostic(diagnostic, inner) => placed(diagnostic, shared_error(inner)),
+        DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => shared_error(inner),
         DataFusionError::Shared(inner) => shared_error(inner),
         DataFusionError::Collection(errors) if !errors.is_empty() => shared_error(&errors[0]),
-        DataFusionError::SchemaError(error, _) => schema_error(error),
+        // The binder has resolved all names.
+        DataFusionError::SchemaError(error, _) => SqlError::internal(error.to_string()),
         DataFusionError::ArrowError(error, _) => arrow_message(&error.to_string()),
         DataFusionError::ResourcesExhausted(message) => {
             SqlError::new("53200", "out of memory").with_detail(message.clone()).with_hint("Raise --memory-limit, or ask for less at once.")
         }
-        DataFusionError::NotImplemented(message) if message.starts_with(NO_TYPE) && !message.contains("\"char\"") => {
-            let name = strip(message);
-            let name = name.trim_start_matches(NO_TYPE).split('(').next().unwrap_or_default();
-            let name = if name.contains('"') { name.replace('"', "") } else { name.to_lowercase() };
-            SqlError::new("42704", format!("type \"{name}\" does not exist"))
-        }
-        DataFusionError::NotImplemented(message) => known(RUNNING, message).unwrap_or_else(|| SqlError::new("0A000", strip(message))),
-        DataFusionError::Plan(message) => plan_message(strip(message)),
+        DataFusionError::NotImplemented(message) => SqlError::new("0A000", strip(message)),
         // Operators that evaluate expressions by themselves cannot wait for what runs a plan.
         DataFusionError::Internal(message) if message.starts_with("async functions should not be called directly") => {
             SqlError::unsupported("a subquery in this place that has to run for each row")
         }
-        DataFusionError::Execution(message) => arrow_message(message),
+        DataFusionError::Plan(message) | DataFusionError::Execution(message) => arrow_message(message),
         DataFusionError::External(error) => match error.downcast_ref::<SqlError>() {
             Some(error) => error.clone(),
             None => match error.downcast_ref::<ScanError>() {
@@ -215,80 +198,20 @@ fn strip(message: &str) -> String {
     message.split("\n\nbacktrace").next().unwrap_or(message).trim_end().to_string()
 }
 
-fn schema_error(error: &SchemaError) -> SqlError {
-    match error {
-        SchemaError::FieldNotFound { field, valid_fields } => {
-            let Some(relation) = &field.relation else {
-                return SqlError::new("42703", format!("column \"{}\" does not exist", field.name));
-            };
-            let in_from = valid_fields.iter().any(|f| f.relation.as_ref().is_some_and(|r| r.table() == relation.table()));
-            if !in_from {
-                return missing_from(relation.table());
-            }
-            SqlError::new("42703", format!("column {}.{} does not exist", relation.table(), field.name))
-        }
-        SchemaError::AmbiguousReference { field } => SqlError::new("42702", format!("column reference \"{}\" is ambiguous", field.name)),
-        SchemaError::DuplicateQualifiedField { qualifier, .. } => {
-            SqlError::new("42712", format!("table name \"{}\" specified more than once", qualifier.table()))
-        }
-        other => SqlError::new("42701", other.to_string()),
-    }
-}
-
-fn missing_from(table: &str) -> SqlError {
-    SqlError::new("42P01", format!("missing FROM-clause entry for table \"{table}\""))
-}
-
-/// How the planner refuses a type's name.
-const NO_TYPE: &str = "Unsupported SQL type ";
-
-/// Planning errors whose words say enough: what they contain (in lower case), and what Postgres has for it. The first that fits counts;
-/// an empty message keeps the planner's.
-const PLANNING: &[(&str, &str, &str)] = &[
-    ("aggregate functions are not allowed in the where", "42803", "aggregate functions are not allowed in WHERE"),
-    ("aggregate function calls cannot be nested", "42803", "aggregate function calls cannot be nested"),
-    ("aggregate function calls cannot contain window", "42803", "aggregate function calls cannot contain window function calls"),
-    ("window function calls cannot be nested", "42P20", "window function calls cannot be nested"),
+/// Errors about values that only DataFusion's wording tells apart: a part of its message in lower case, and PostgreSQL's error.
+const VALUE_ERRORS: &[(&str, &str, &str)] = &[
     ("limit must be >= 0", "2201W", "LIMIT must not be negative"),
     ("offset must be >=0", "2201X", "OFFSET must not be negative"),
-    ("too many columns! the subquery", "42601", "subquery must return only one column"),
-    ("order by column out of bounds", "42P10", "ORDER BY position is not in select list"),
-    ("cannot find column with position", "42P10", "GROUP BY position is not in select list"),
-    ("for select distinct, order by", "42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list"),
-    ("invalid escape character in like", "22025", "invalid escape string"),
-    ("non-boolean predicate", "42804", "argument of WHERE must be type boolean"),
-    ("to common types in case when", "42804", "CASE types cannot be matched"),
-    ("specified more than once", "42712", ""),
-    ("there is no field name overlap", "42846", "could not convert a range to one of another type"),
-];
-
-/// Errors at run time likewise.
-const RUNNING: &[(&str, &str, &str)] = &[
-    ("does not support logical expression aggregatefunction(", "42803", "aggregate functions are not allowed here"),
-    ("unsupported limit expression: some(alias(alias { expr: aggregatefunction(", "42803", "aggregate functions are not allowed in LIMIT"),
-    ("windowfunction(windowfunction", "42P20", "window functions are not allowed in WHERE"),
-    // Of structs these are the only ones that meet others.
-    ("unsupported cast from struct(\"quire:", "42846", "could not convert a range to one of another type"),
-    (
-        "in an aggregate with distinct, order by",
-        "42P10",
-        "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
-    ),
-    // `t.x`, where t has no x but a column called t.
-    ("cannot access field at argument", "42703", "a column that is named with its relation does not exist"),
-    ("function 'coalesce' user-defined coercion failed", "42804", "COALESCE types cannot be matched"),
     ("negative count not allowed", "22011", "negative substring length not allowed"),
     ("negative substring length", "22011", "negative substring length not allowed"),
     ("field position must not be zero", "22023", "field position must not be zero"),
     ("like pattern: compiled regex exceeds", "54001", "LIKE pattern is too complex"),
     ("square root of a negative", "2201F", "cannot take square root of a negative number"),
-    ("was not provided a value for execution", "42P02", ""),
 ];
 
-fn known(table: &[(&str, &'static str, &str)], message: &str) -> Option<SqlError> {
+fn value_error(message: &str) -> Option<SqlError> {
     let lower = message.to_lowercase();
-    let (_, code, words) = table.iter().find(|(part, ..)| lower.contains(part))?;
-    Some(SqlError::new(code, if words.is_empty() { message } else { words }))
+    VALUE_ERRORS.iter().find(|(part, ..)| lower.contains(part)).map(|(_, code, words)| SqlError::new(code, *words))
 }
 
 /// `Cannot cast string 'x' to value of Int32 type`, `Can't cast value 32768 to type Int16`: what Postgres says.
@@ -334,70 +257,14 @@ fn cast_message(text: &str) -> Option<SqlError> {
     Some(SqlError::new(code, format!("invalid input syntax for type {ty}: \"{value}\"")))
 }
 
-/// Planning errors arrive as text; the common ones get the code and words that Postgres has for them.
-fn plan_message(message: String) -> SqlError {
-    let lower = message.to_lowercase();
-    let quoted = |m: &str| m.split('\'').nth(1).map(str::to_string);
-    if lower.starts_with("table '") && lower.contains("not found") {
-        let full = quoted(&message).unwrap_or_default();
-        let name = full.strip_prefix("quire.").map(|n| n.strip_prefix("public.").unwrap_or(n).to_string()).unwrap_or(full);
-        return SqlError::new("42P01", format!("relation \"{name}\" does not exist"));
-    }
-    if let Some(error) = known(PLANNING, &message) {
-        return error;
-    }
-    if let Some(qualifier) = message.strip_prefix("Invalid qualifier ") {
-        return missing_from(qualifier.trim());
-    }
-    if let Some(placeholder) = message.split("Invalid placeholder, zero is not a valid index: ").nth(1) {
-        return SqlError::new("42P02", format!("there is no parameter {placeholder}"));
-    }
-    if lower.starts_with("failed to resolve schema") || lower.contains("schema not found") {
-        return SqlError::new("3F000", message);
-    }
-    if lower.starts_with("invalid function") || lower.contains("no function matches") {
-        let name = quoted(&message).unwrap_or_else(|| message.clone());
-        return SqlError::new("42883", format!("function {name} does not exist"))
-            .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.");
-    }
-    if lower.contains("must be in group by")
-        || lower.contains("must appear in the group by")
-        || lower.contains("could not be resolved from available columns")
-    {
-        return SqlError::new("42803", grouping_message(message));
-    }
-    if lower.contains("cannot coerce")
-        || lower.contains("cannot infer common argument type")
-        || lower.contains("there isn't result type")
-        || lower.contains("coercion from")
-    {
-        return SqlError::new("42883", message);
-    }
-    if lower.contains("column count") || lower.contains("number of columns") || lower.contains("inconsistent data length") {
-        return SqlError::syntax(message);
-    }
-    if lower.contains("type mismatch") || lower.contains("cannot cast") || lower.contains("unsupported cast") {
-        return SqlError::new("42846", message);
-    }
-    SqlError::new("42000", message)
-}
-
-/// `column "t.a" must appear in the GROUP BY clause or be used in an aggregate function`
-fn grouping_message(message: String) -> String {
-    match message.split_once("column \"").and_then(|(_, rest)| rest.split_once('"')) {
-        Some((column, _)) => format!("column \"{column}\" must appear in the GROUP BY clause or be used in an aggregate function"),
-        None => message,
-    }
-}
-
-/// Run-time errors arrive as text too.
+/// Run-time errors arrive as text.
 fn arrow_message(message: &str) -> SqlError {
     let text = strip(message);
     let text = ["Arrow error: ", "Execution error: ", "Compute error: ", "Divide by zero error", "Arithmetic overflow: "].iter().fold(
         text,
         |t, prefix| if *prefix == "Divide by zero error" { t } else { t.strip_prefix(prefix).map(str::to_string).unwrap_or(t) },
     );
-    if let Some(error) = cast_message(&text).or_else(|| known(RUNNING, &text)) {
+    if let Some(error) = cast_message(&text).or_else(|| value_error(&text)) {
         return error;
     }
     if text.ends_with(&quire_kit::cancel::Cancelled.to_string()) {

@@ -3,6 +3,7 @@
 pub(crate) mod as_of;
 pub(crate) mod builtin;
 pub(crate) mod cancel;
+pub(crate) mod constants;
 pub(crate) mod errors;
 pub(crate) mod keepalive;
 pub(crate) mod locale;
@@ -16,5 +17,6 @@ pub(crate) mod result;
 pub(crate) mod settings;
 pub(crate) mod time_zone;
 pub(crate) mod transaction_modes;
-pub mod wire_oids;
+pub(crate) mod wire_type;
+pub(crate) mod wire_values;
 pub(crate) mod work;

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
 use futures::stream::{BoxStream, StreamExt};
-use quire_types::{ColumnDef, ColumnId, SqlType};
+use quire_binder::tree::Column;
+use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId};
 
 use crate::SqlError;
 use crate::base::cancel::Lifetime;
-use crate::values::{Home, Style, ValueError, coerce, named};
+use crate::base::wire_type::WireType;
+use crate::values::{Style, TimeContext, ValueError, coerce, named};
 
 /// What is said of a prepared statement that would now give other columns.
 pub const CHANGED_RESULT: &str = "cached plan must not change result type";
@@ -30,51 +32,6 @@ pub struct Notice {
     pub hint: Option<String>,
 }
 
-/// The type of a result column or parameter, in the wire's terms.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum WireType {
-    /// An ordinary value; the Arrow column has exactly [`SqlType::arrow`]'s type. Rows of a result, those of composite types among them, are
-    /// structs, whose fields say of what types they are; so are those in arrays. A `regclass` and its kind may be names, Utf8View.
-    Scalar(SqlType),
-    /// A one-dimensional array; the Arrow column is a `List` of the element's Arrow type.
-    Array(SqlType),
-    /// `int2vector` (22) or, of Int8, `oidvector` (30): a `List` of the element's Arrow type that the catalogs write without braces.
-    Vector(SqlType),
-    /// `oid` (26): the Arrow column is Int64 here, four bytes on the wire.
-    Oid,
-    /// `oid[]` (1028): a `List` of Int64, each four bytes on the wire.
-    Oids,
-    /// `name[]` (1003): a `List` of Utf8View.
-    Names,
-    /// `name` (19): Utf8View.
-    Name,
-    /// `"char"` (18): Utf8View of one character.
-    QuotedChar,
-    /// unknown (705): a parameter whose type nothing fixed; treated as text.
-    Unknown,
-}
-
-impl WireType {
-    /// What values of a column's type are on the wire.
-    pub fn of(ty: SqlType) -> WireType {
-        ty.element().map_or(WireType::Scalar(ty), WireType::Array)
-    }
-
-    /// The type of a column that keeps such values.
-    pub fn stored(self) -> SqlType {
-        match self {
-            WireType::Scalar(ty) => ty,
-            WireType::Array(item) | WireType::Vector(item) => item.array(),
-            WireType::Oid => SqlType::Oid,
-            WireType::Oids => SqlType::Oid.array(),
-            WireType::Names => SqlType::Name.array(),
-            WireType::Name => SqlType::Name,
-            WireType::QuotedChar => SqlType::QuotedChar,
-            WireType::Unknown => SqlType::Text,
-        }
-    }
-}
-
 /// One column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputColumn {
@@ -86,20 +43,34 @@ pub struct OutputColumn {
     pub table_oid: u32,
     /// Its number in that table from 1, or 0.
     pub column_number: i16,
-    /// Digits of a second that its times have at most, where something says so.
-    pub digits: Option<u8>,
+}
+
+/// What clients are told of a result's columns. As in PostgreSQL, a domain appears as its base type.
+pub(crate) fn output_columns(columns: &[Column], catalog: &Catalog) -> Arc<Vec<OutputColumn>> {
+    let output = |column: &Column| {
+        let (table_oid, column_number) = column.origin.unwrap_or_default();
+        OutputColumn { name: column.name.clone(), ty: WireType::new(column.ty.base(catalog), catalog), table_oid, column_number }
+    };
+    Arc::new(columns.iter().map(output).collect())
 }
 
 impl OutputColumn {
     /// Whether values of `regclass` or its kind may be in it.
     pub(crate) fn may_name_objects(&self) -> bool {
-        matches!(self.ty, WireType::Scalar(ty) | WireType::Array(ty) if matches!(ty, SqlType::Reg(_) | SqlType::Composite(_)))
+        let ty = self.ty.stored();
+        matches!(ty.element().unwrap_or(ty), SqlType::Reg(_) | SqlType::Composite(_))
     }
 
     /// Its values as a format wants them: those of `regclass` and its kind are names in text, and oids in binary.
-    fn in_format(&self, values: &ArrayRef, is_binary: bool, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+    fn in_format(&self, values: &ArrayRef, is_binary: bool, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
         let (ty, is_named) = (self.ty.stored(), values.data_type().is_string());
         let field = |ty: SqlType| ty.field("", true).with_data_type(values.data_type().clone());
+        if ty.element().unwrap_or(ty) == SqlType::Composite(TypeId::RECORD) && *values.data_type() == ty.arrow() {
+            return match is_binary && values.null_count() < values.len() {
+                true => Err(ValueError::new("0A000", "the binary format of a record without a column definition list is not supported")),
+                false => Ok(values.clone()),
+            };
+        }
         match (self.may_name_objects(), is_binary, is_named) {
             (true, false, false) => named(values, &field(ty), home),
             (true, true, true) => coerce(values.clone(), &field(SqlType::Text), &ColumnDef::new(ColumnId(0), &self.name, ty), "", home),
@@ -132,7 +103,7 @@ pub(crate) struct Run {
     /// From a BINARY cursor.
     pub(crate) is_binary: bool,
     /// Who knows the names of things, if a column may need them.
-    pub(crate) home: Option<Box<Home<'static>>>,
+    pub(crate) home: Option<Box<TimeContext<'static>>>,
     /// Of the statement that gives them.
     pub(crate) lifetime: Option<Lifetime>,
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use datafusion::config::ConfigNonZeroUsize;
 use quire_client::PastPoint;
 use quire_functions::encodings::Encoding;
-use quire_functions::values::{BytesForm, Home, IntervalForm, Style};
+use quire_functions::values::{BytesForm, IntervalForm, Style, TimeContext};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
@@ -393,7 +393,7 @@ impl Settings {
         }
         if matches!(parameter.kind, Kind::Point) {
             let now = clock::wall().as_micros() as i64;
-            let home = Home::new(self.in_force().planning.time_zone.to_string(), now).styled(self.style());
+            let home = TimeContext::new(self.in_force().planning.time_zone.to_string(), now).styled(self.style());
             value = as_of::normalized(&value, &home).ok_or_else(|| parameter.invalid(&value))?;
         }
         if parameter.name.starts_with("transaction_") && parameter.name != "transaction_timeout" {

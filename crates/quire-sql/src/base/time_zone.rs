@@ -4,7 +4,7 @@ use arrow::array::AsArray;
 use arrow::datatypes::IntervalMonthDayNanoType;
 use quire_types::SqlType;
 
-use crate::values::{Home, is_posix_zone, parse_text};
+use crate::values::{TimeContext, is_posix_zone, parse_text};
 
 /// An offset is less than a week, as in PostgreSQL.
 const OFFSET_SECONDS_MAX: f64 = 7.0 * 24.0 * 3600.0 - 1.0;
@@ -23,7 +23,7 @@ pub(crate) fn named(value: &str) -> Option<String> {
 fn interval_seconds(value: &str) -> Option<f64> {
     let (word, quoted) = value.split_once('\'')?;
     let text = quoted.strip_suffix('\'').filter(|_| word.trim_end().eq_ignore_ascii_case("interval"))?;
-    let span = parse_text(SqlType::Interval, text, &Home::unknown()).ok()?.as_primitive::<IntervalMonthDayNanoType>().value(0);
+    let span = parse_text(SqlType::Interval, text, &TimeContext::unknown()).ok()?.as_primitive::<IntervalMonthDayNanoType>().value(0);
     (span.months == 0 && span.days == 0).then_some((span.nanoseconds / 1_000_000_000) as f64)
 }
 

@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
     TableConstraint,
 };
+use quire_binder::stored::Site;
 use quire_types::{
     CatalogChange, ColumnId, ConstraintKind, Generated, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, ViewDef,
@@ -20,11 +21,14 @@ use crate::SqlError;
 use crate::ddl::altered_children::check_inherited;
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::altered_rows::is_enforced;
+use crate::ddl::expressions::as_written;
+use crate::ddl::index_forms::check_indexes;
 use crate::ddl::indexes::rename_index;
 use crate::ddl::policies::{self, PolicyOf};
 use crate::ddl::table_builder::NewTable;
 use crate::ddl::triggers;
 use crate::dml::response::Response;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
 use crate::names::materialized_views::{query_of, relation_of};
 use crate::names::resolver::{Relation, Resolver};
@@ -79,7 +83,7 @@ impl StatementContext {
                 .with_detail("This operation is not supported for materialized views."));
         }
         if !from_above {
-            operations.iter().try_for_each(|operation| check_inherited(operation, &table, alter.only, transaction))?;
+            operations.iter().try_for_each(|operation| check_inherited(&self.cell, operation, &table, alter.only, transaction))?;
         }
         if let [action] = further
             && operations.is_empty()
@@ -87,7 +91,7 @@ impl StatementContext {
         {
             return Ok(done);
         }
-        let mut alteration = Alteration::new(table.clone(), &resolver);
+        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
         operations.sort_by_key(pass);
         for operation in operations.clone() {
             self.alter_step(&mut alteration, operation, transaction).await?;
@@ -149,7 +153,7 @@ impl StatementContext {
             AlterTableOperation::OwnerTo { new_owner } => self.give_to(alteration.old.id, &new_owner, transaction)?,
             AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
                 alteration.rename_column(&old_column_name, &new_column_name)?;
-                triggers::rename_column(alteration.old.id, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
+                triggers::rename_column(&self.cell, &alteration.old, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
             }
             AlterTableOperation::EnableRowLevelSecurity => alteration.builder.def.row_security.enabled = true,
             AlterTableOperation::DisableRowLevelSecurity => alteration.builder.def.row_security.enabled = false,
@@ -172,7 +176,7 @@ impl StatementContext {
                     self.drop_column(alteration, name, if_exists, is_cascade(drop_behavior), transaction).await?;
                 }
             }
-            AlterTableOperation::AlterColumn { column_name, op } => self.alter_column(alteration, &column_name, op, transaction).await?,
+            AlterTableOperation::AlterColumn { column_name, op } => self.alter_column(alteration, &column_name, op, transaction)?,
             AlterTableOperation::AddConstraint { constraint, not_valid } => {
                 match &constraint {
                     TableConstraint::PrimaryKeyUsingIndex(declared) => self.use_index(alteration, declared, true)?,
@@ -208,7 +212,7 @@ impl StatementContext {
         Ok(())
     }
 
-    async fn alter_column(
+    fn alter_column(
         &mut self,
         alteration: &mut Alteration<'_>,
         column: &Ident,
@@ -222,13 +226,13 @@ impl StatementContext {
             AlterColumnOperation::DropDefault => alteration.set_default(column, None),
             AlterColumnOperation::SetDataType { data_type, using, .. } => {
                 let found = alteration.column(column)?.clone();
-                if let Some(view) = self.views_using(alteration, found.id, transaction).await?.first() {
+                if let Some(view) = self.views_using(alteration.old.id, found.id, transaction)?.first() {
                     let path = self.search_path();
                     let view = dependencies::described(transaction.catalog(), &path, view.id);
                     let described = format!("rule _RETURN on {view} depends on column \"{}\"", found.name);
                     return Err(SqlError::new("0A000", "cannot alter type of a column used by a view or rule").with_detail(described));
                 }
-                if let Some(policy) = self.policies_using(&alteration.old, found.id, transaction).await?.first() {
+                if let Some(policy) = self.policies_using(alteration.old.id, found.id, transaction)?.first() {
                     let path = self.search_path();
                     let policy = policies::described(transaction.catalog(), &path, policy);
                     return Err(SqlError::new("0A000", "cannot alter type of a column used in a policy definition")
@@ -240,12 +244,15 @@ impl StatementContext {
                 alteration.set_type(column, &data_type, using)?;
                 // PostgreSQL refuses for any trigger that names the column.
                 let would_fail = |trigger: &&Arc<TriggerDef>| {
-                    trigger
-                        .condition
-                        .as_ref()
-                        .is_some_and(|sql| self.check_trigger_condition(sql, alteration.def(), trigger.events).is_err())
+                    let rebind = |sql: &str| {
+                        let written = as_written(&self.cell, Site::Trigger(&alteration.old), sql)?;
+                        Site::Trigger(alteration.def()).bind(&SessionEnvironment::new(&self.cell), &written).map(drop)
+                    };
+                    trigger.condition.as_deref().is_some_and(|sql| rebind(sql).is_err())
                 };
-                if let Some(trigger) = triggers::using(&alteration.old, &found, transaction.catalog()).iter().find(would_fail) {
+                if let Some(trigger) =
+                    triggers::using(&self.cell, &alteration.old, found.id, transaction.catalog())?.iter().find(would_fail)
+                {
                     let used = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, alteration.old.name, found.name);
                     return Err(SqlError::new("0A000", "cannot alter type of a column used in a trigger definition").with_detail(used));
                 }
@@ -330,23 +337,28 @@ impl StatementContext {
         }
         let column = alteration.column(name)?.clone();
         let what = format!("column {} of table {table}", column.name);
-        let views = self.views_using(alteration, column.id, transaction).await?;
+        let views = self.views_using(alteration.old.id, column.id, transaction)?;
         let keys = foreign_keys_over(transaction, alteration.def(), &[column.id]);
         let mut lines: Vec<String> =
             keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on {what}", other.name)).collect();
         let path = self.search_path();
         let described: Vec<String> = views.iter().map(|view| dependencies::described(transaction.catalog(), &path, view.id)).collect();
         lines.extend(described.iter().map(|view| format!("{view} depends on {what}")));
-        let policies = self.policies_using(&alteration.old, column.id, transaction).await?;
+        let policies = self.policies_using(alteration.old.id, column.id, transaction)?;
         lines.extend(
             policies.iter().map(|policy| format!("{} depends on {what}", policies::described(transaction.catalog(), &path, policy))),
         );
-        let triggers = triggers::using(&alteration.old, &column, transaction.catalog());
+        let triggers = triggers::using(&self.cell, &alteration.old, column.id, transaction.catalog())?;
         lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
+        let functions = self.functions_using(alteration.old.id, column.id, transaction)?;
+        lines.extend(functions.values().map(|function| format!("{function} depends on {what}")));
         if !cascade && !lines.is_empty() {
             return Err(depended_on(&what, &lines));
         }
         let mut dropped = drop_foreign_keys(&keys, transaction)?;
+        let going = functions.keys().copied().collect();
+        Box::pin(self.drop_functions(&going, true, transaction)).await?;
+        dropped.extend(functions.into_values());
         for trigger in triggers {
             dropped.push(format!("trigger {} on table {table}", trigger.name));
             transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
@@ -421,6 +433,7 @@ impl StatementContext {
     /// Checks the rows or writes them again, and records the new definition.
     pub(crate) async fn carry_out(&mut self, mut alteration: Alteration<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
         alteration.note_constraints();
+        alteration.rebind_constraints()?;
         let added_keys: Vec<ColumnId> = alteration
             .def()
             .constraints
@@ -446,8 +459,8 @@ impl StatementContext {
         }
         def.version = old.version + 1;
         let rewrite = rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::altered_definition::takes_from_sequence));
-        self.settle_indexes(&mut def)?;
-        self.check_expressions(&def).await?;
+        check_indexes(&def, transaction.catalog())?;
+        self.check_computable(&def)?;
         for sequence in sequences {
             transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
         }
@@ -461,7 +474,7 @@ impl StatementContext {
         let new = crate::ddl::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal };
         match rewrite {
             true => self.rewrite_rows(new, transaction).await,
-            false => self.check_rows(new, transaction).await,
+            false => self.check_existing_rows(new, transaction).await,
         }
     }
 }

@@ -25,16 +25,8 @@ impl StatementContext {
         alter: &FurtherAlteration,
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
-        let known = self.resolve_allowed(Statement::AlterTable(alter.known.clone()), transaction).await?;
-        let Statement::AlterTable(known) = known else { return Err(SqlError::internal("an ALTER TABLE became something else")) };
-        self.alter_table_with(known, &alter.further, transaction).await
-    }
-
-    /// A statement of the parser's, which the session's role may run.
-    async fn resolve_allowed(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Statement, SqlError> {
-        let statement = self.resolve(statement)?;
-        self.authorize(&statement, transaction).await?;
-        Ok(statement)
+        self.authorize(&Statement::AlterTable(alter.known.clone()), transaction).await?;
+        self.alter_table_with(alter.known.clone(), &alter.further, transaction).await
     }
 
     /// CREATE TABLE with EXCLUDE: the constraints are added to the new table.
@@ -43,10 +35,9 @@ impl StatementContext {
         table: &ExcludingTable,
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
-        let create = self.resolve_allowed(Statement::CreateTable(table.create.clone()), transaction).await?;
-        let Statement::CreateTable(create) = create else { return Err(SqlError::internal("a CREATE TABLE became something else")) };
+        self.authorize(&Statement::CreateTable(table.create.clone()), transaction).await?;
         let before = transaction.catalog().clone();
-        let done = Box::pin(self.create_table(create, transaction)).await?;
+        let done = Box::pin(self.create_table(table.create.clone(), transaction)).await?;
         let catalog = transaction.catalog().clone();
         let new = catalog.tables.values().find(|table| !before.tables.contains_key(&table.id));
         // With IF NOT EXISTS there may be none.
@@ -54,7 +45,7 @@ impl StatementContext {
             self.cell.set(transaction.scope());
             let path = self.search_path();
             let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let mut alteration = Alteration::new(new.clone(), &resolver);
+            let mut alteration = Alteration::new(new.clone(), &resolver, &self.cell);
             for exclusion in &table.exclusions {
                 alteration.builder.exclude(exclusion)?;
             }

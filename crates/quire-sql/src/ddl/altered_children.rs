@@ -4,20 +4,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, Ident, ObjectName, TableConstraint,
+    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
 };
-use quire_types::{ConstraintKind, TableDef, TableId};
+use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
 
 use crate::SqlError;
 use crate::ddl::altered_definition::Alteration;
+use crate::ddl::expressions::rebound;
 use crate::ddl::partition_bounds::key_columns;
-use crate::names::inherited::constraints_below;
+use crate::ddl::policies::redefined;
+use crate::lower::definitions::if_meaningful;
+use crate::names::inherited::{constraints_below, kind_in};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::casts::ast_type;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::fold;
 use crate::syntax::sequence_options::serial_type;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -50,6 +53,28 @@ impl StatementContext {
         self.pass_on_constraints(old, transaction).await
     }
 
+    /// A child's constraints are found by their texts, and releases spell one definition differently. So the constraints of a child and
+    /// of its descendants get the texts of those of the parent that mean the same.
+    pub(super) fn share_spellings(&self, parent: &TableDef, child: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
+        let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
+        let meaning = |kind: &ConstraintKind| if_meaningful(rebound(&self.cell, kind, &child, &child));
+        for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
+            let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
+            let Some(wanted) = meaning(&kind)? else { continue };
+            for (_, own) in def.constraints.iter_mut().enumerate().filter(|(at, _)| !below.contains(&Some(*at))) {
+                if meaning(&own.kind)?.as_ref() == Some(&wanted) {
+                    own.kind = kind.clone();
+                }
+            }
+        }
+        if def == *child {
+            return Ok(());
+        }
+        def.inheritance.children.iter().try_for_each(|below| self.share_spellings(&def, *below, transaction))?;
+        redefined("ALTER TABLE", def, transaction)
+    }
+
     /// Constraints and indexes that a table has got, to its children. `old` is as it was before.
     pub(crate) async fn pass_on_constraints(&mut self, old: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
         let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
@@ -61,11 +86,12 @@ impl StatementContext {
             return Ok(());
         }
         for child in table.inheritance.children.clone() {
+            self.share_spellings(&table, child, transaction)?;
             let Some(before) = transaction.catalog().tables.get(&child).cloned() else { continue };
             let below = constraints_below(&table, &before);
             let (path, catalog) = (self.search_path(), transaction.catalog().clone());
             let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let mut alteration = Alteration::new(before.clone(), &resolver);
+            let mut alteration = Alteration::new(before.clone(), &resolver, &self.cell);
             for ordinal in added.iter().filter(|ordinal| below[**ordinal].is_none()) {
                 alteration.builder.inherit_constraint(&table, &table.constraints[*ordinal])?;
             }
@@ -88,7 +114,11 @@ fn with_sequence_above(
         && let Some(table) = transaction.catalog().tables.get(&table)
         && let Some(default) = table.column_index(&fold(&column_def.name)).and_then(|at| table.columns[at].default.as_ref())
     {
-        column_def.data_type = ast_type(ty);
+        column_def.data_type = match ty {
+            SqlType::Int2 => DataType::SmallInt(None),
+            SqlType::Int4 => DataType::Int(None),
+            _ => DataType::BigInt(None),
+        };
         let options = [ColumnOption::NotNull, ColumnOption::Default(parse_sql_expression(default)?)];
         column_def.options.extend(options.map(|option| ColumnOptionDef { name: None, option }));
     }
@@ -167,6 +197,7 @@ fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef)
 
 /// 42P16 for what a table has from those above it, where it is changed by itself; and for what a table with children keeps in common with them.
 pub(crate) fn check_inherited(
+    cell: &ScopeCell,
     operation: &AlterTableOperation,
     table: &TableDef,
     only: bool,
@@ -175,9 +206,10 @@ pub(crate) fn check_inherited(
     let catalog = transaction.catalog();
     let wrong = |message: String| Err(SqlError::new("42P16", message));
     let is_inherited = |name: &Ident| catalog.parents(table).any(|parent| parent.column_index(&fold(name)).is_some());
+    let key = key_columns(cell, table)?;
     let is_key = |name: &Ident| {
         let id = table.columns.iter().find(|column| column.name == fold(name)).map(|column| column.id);
-        id.is_some_and(|id| key_columns(table).contains(&id))
+        id.is_some_and(|id| key.contains(&id))
     };
     let part_of_key = |what: &str, name: &Ident| {
         format!("cannot {what} column \"{}\" because it is part of the partition key of relation \"{}\"", fold(name), table.name)

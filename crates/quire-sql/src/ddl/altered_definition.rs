@@ -3,18 +3,23 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident};
+use quire_binder::stored::Site;
+use quire_binder::tree::CastContext;
+use quire_binder::{Binder, Environment, Options, Type};
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
-use quire_walk::VisitMut;
 
 use crate::SqlError;
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::composite_types::check_column_type;
+use crate::ddl::expressions::{columns_in_texts, rebound, renamed, texts};
 use crate::ddl::table_builder::{TableBuilder, constraint_exists};
+use crate::lower::definitions::columns_read;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
-use crate::names::sequence_defaults::{default_sequence, sequences_of};
-use crate::syntax::expressions::parse_sql_expression;
+use crate::names::sequence_defaults::sequences_of;
 use crate::syntax::identifiers::{fold, relation_exists};
-use crate::syntax::type_names::{domain_of, second_digits, sql_type};
+use crate::transaction::scope::ScopeCell;
 
 /// A definition on its way from the old one to the new one.
 pub(crate) struct Alteration<'a> {
@@ -35,10 +40,10 @@ pub(crate) struct Alteration<'a> {
 }
 
 impl<'a> Alteration<'a> {
-    pub(crate) fn new(old: Arc<TableDef>, resolver: &'a Resolver<'a>) -> Alteration<'a> {
+    pub(crate) fn new(old: Arc<TableDef>, resolver: &'a Resolver<'a>, cell: &Arc<ScopeCell>) -> Alteration<'a> {
         Alteration {
             origins: (0..old.constraints.len() as u32).map(Some).collect(),
-            builder: TableBuilder::of(old.as_ref().clone(), resolver),
+            builder: TableBuilder::of(old.as_ref().clone(), resolver, cell),
             old,
             not_null: vec![],
             conversions: vec![],
@@ -76,24 +81,14 @@ impl<'a> Alteration<'a> {
         if self.def().column_index(&new).is_some() {
             return Err(column_exists(&new, self.table()));
         }
-        let def = &mut self.builder.def;
-        def.columns[position].name = new.clone();
-        for constraint in &mut def.constraints {
-            match &mut constraint.kind {
-                ConstraintKind::Check(sql) => *sql = renamed(sql, &old, &new)?,
-                ConstraintKind::Index { form: Some(form), .. } => {
-                    for sql in form.texts_mut() {
-                        *sql = renamed(sql, &old, &new)?;
-                    }
-                }
-                _ => {}
-            }
+        let before = self.def().clone();
+        for (site, sql) in texts(&mut self.builder.def, &before, self.builder.resolver.catalog)
+            .into_iter()
+            .filter(|(site, _)| !matches!(site, Site::Default(..)))
+        {
+            *sql = renamed(&self.builder.cell, site, sql, position, &new)?;
         }
-        for column in &mut def.columns {
-            if let Some(Generated::Stored(sql)) = &mut column.generated {
-                *sql = renamed(sql, &old, &new)?;
-            }
-        }
+        self.builder.def.columns[position].name = new;
         Ok(())
     }
 
@@ -144,35 +139,47 @@ impl<'a> Alteration<'a> {
 
     /// Takes a column out, and the constraints and indexes that it is in.
     pub(crate) fn drop_column(&mut self, id: ColumnId) -> Result<(), SqlError> {
-        let def = &mut self.builder.def;
+        let def = &self.builder.def;
         let Some(position) = def.columns.iter().position(|c| c.id == id) else { return Ok(()) };
         if def.columns.len() == 1 {
             return Err(SqlError::unsupported("a table without columns"));
         }
         let name = def.columns[position].name.clone();
-        if let Some(user) = def.columns.iter().find(|c| matches!(&c.generated, Some(Generated::Stored(sql)) if mentions(sql, &name))) {
+        if let Some(user) = self.generated_from(id)? {
             let (table, user) = (def.name.clone(), user.name.clone());
             return Err(SqlError::new("2BP01", format!("cannot drop column {name} of table {table} because other objects depend on it"))
                 .with_detail(format!("column {user} of table {table} depends on column {name} of table {table}"))
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         let concerned = |kind: &ConstraintKind| match kind {
-            ConstraintKind::Index { form: Some(form), .. } => {
-                form.columns().any(|column| column == id) || form.texts().any(|sql| mentions(sql, &name))
-            }
+            ConstraintKind::Index { form: Some(form), .. } => form.columns().any(|column| column == id),
             ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, form: None, .. } => {
                 columns.contains(&id)
             }
             ConstraintKind::ForeignKey { columns, references, referenced, .. } => {
                 columns.contains(&id) || *references == def.id && referenced.contains(&id)
             }
-            ConstraintKind::Check(sql) => mentions(sql, &name),
+            ConstraintKind::Check(_) => false,
         };
-        let concerned: Vec<bool> = def.constraints.iter().map(|c| concerned(&c.kind)).collect();
+        let concerned =
+            |one: &ConstraintDef| Ok(concerned(&one.kind) || columns_in_texts(&self.builder.cell, def, &one.kind)?.contains(&id));
+        let concerned: Vec<bool> = def.constraints.iter().map(concerned).collect::<Result<_, SqlError>>()?;
         self.builder.def.columns.remove(position);
         self.conversions.retain(|(column, _)| *column != id);
         self.drop_constraints(&concerned);
         Ok(())
+    }
+
+    /// A generated column that reads the column with this id.
+    fn generated_from(&self, id: ColumnId) -> Result<Option<&ColumnDef>, SqlError> {
+        for column in &self.def().columns {
+            if let Some(Generated::Stored(sql)) = &column.generated
+                && columns_read(&self.builder.cell, &self.old, sql)?.contains(&id)
+            {
+                return Ok(Some(column));
+            }
+        }
+        Ok(None)
     }
 
     /// Takes out the constraints that are marked.
@@ -230,30 +237,23 @@ impl<'a> Alteration<'a> {
     }
 
     pub(crate) fn set_type(&mut self, column: &Ident, data_type: &DataType, using: Option<Expr>) -> Result<(), SqlError> {
-        let ty = sql_type(data_type)?;
+        let declared = ColumnType::named(data_type, self.builder.resolver)?;
+        let ColumnType { ty, digits, .. } = declared;
         let column = self.column(column)?.clone();
         check_column_type(&column.name, ty)?;
-        let reads_it = |other: &&ColumnDef| matches!(&other.generated, Some(Generated::Stored(sql)) if mentions(sql, &column.name));
-        if let Some(other) = self.def().columns.iter().find(reads_it) {
+        if let Some(other) = self.generated_from(column.id)? {
             let detail = format!("Column \"{}\" is used by generated column \"{}\".", column.name, other.name);
             return Err(SqlError::new("0A000", "cannot alter type of a column used by a generated column").with_detail(detail));
         }
-        if using.is_none() && !assignable(column.ty, ty) {
-            let (name, to) = (&column.name, ty.name());
-            return Err(SqlError::new("42804", format!("column \"{name}\" cannot be cast automatically to type {to}"))
-                .with_hint(format!("You might need to specify \"USING {name}::{to}\".")));
-        }
-        if let Some(default) = &column.default
-            && default_sequence(default).is_none()
-            && !assignable(column.ty, ty)
-        {
-            let message = format!("default for column \"{}\" cannot be cast automatically to type {}", column.name, ty.name());
-            return Err(SqlError::new("42804", message));
-        }
-        let (domain, digits) = (domain_of(data_type), second_digits(data_type));
-        let has_fewer_digits = digits.is_some_and(|digits| column.digits.is_none_or(|had| digits < had));
-        let new = self.builder.column_mut(column.id)?;
-        (new.ty, new.domain, new.digits) = (ty, domain, digits);
+        let mut new = column.clone();
+        declared.give_to(&mut new);
+        let domain = new.domain;
+        new.default =
+            converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), using.is_some())?;
+        *self.builder.column_mut(column.id)? = new;
+        let has_fewer_digits = digits.is_some_and(|digits| {
+            column.digits.is_none_or(|had| digits < had || ty.element().unwrap_or(ty) == SqlType::Interval && digits != had)
+        });
         if using.is_some() || !holds_all(column.ty, ty) || has_fewer_digits || domain.is_some() && domain != column.domain {
             self.conversions.retain(|(id, _)| *id != column.id);
             self.conversions.push((column.id, using));
@@ -261,6 +261,43 @@ impl<'a> Alteration<'a> {
         }
         Ok(())
     }
+
+    /// Binds the CHECKs and indexes again that read a column whose type has changed.
+    pub(super) fn rebind_constraints(&mut self) -> Result<(), SqlError> {
+        let is_retyped = |column: &&ColumnDef| {
+            self.old.column(column.id).is_some_and(|old| {
+                !Type::of_column(old, self.builder.resolver.catalog).is(Type::of_column(column, self.builder.resolver.catalog))
+                    || old.ty != column.ty
+            })
+        };
+        let retyped: Vec<ColumnId> = self.def().columns.iter().filter(is_retyped).map(|column| column.id).collect();
+        for at in (0..self.origins.len()).filter(|at| !retyped.is_empty() && self.origins[*at].is_some()) {
+            let (cell, def) = (&self.builder.cell, &mut self.builder.def);
+            if columns_in_texts(cell, &self.old, &def.constraints[at].kind)?.iter().any(|id| retyped.contains(id)) {
+                def.constraints[at].kind = rebound(cell, &def.constraints[at].kind, &self.old, def)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The default of a column that gets another type. 42804 if no assignment converts the default or, without USING, the column.
+fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: bool) -> Result<Option<String>, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let binder = Binder::new(&env, Options::default(), vec![]);
+    let (name, from) = (&column.name, Type::of_column(column, &env.catalog));
+    let refused =
+        |what: &str| SqlError::new("42804", format!("{what} \"{name}\" cannot be cast automatically to type {}", binder.shown(to)));
+    if !has_using && !binder.can_coerce(from, to, CastContext::Assignment) {
+        let using = format!("{}::{}", quire_functions::quoted(name), to.full_name(env.catalog(), env.search_path()));
+        return Err(refused("column").with_hint(format!("You might need to specify \"USING {using}\".")));
+    }
+    let Some(sql) = &column.default else { return Ok(None) };
+    let default = Site::Default(name, from).read(&env, sql)?;
+    if !binder.can_coerce(default.expr.without_implicit_casts().ty, to, CastContext::Assignment) {
+        return Err(refused("default for column"));
+    }
+    default.stored(&env).map(Some)
 }
 
 /// 42701.
@@ -271,35 +308,6 @@ pub(crate) fn column_exists(name: &str, table: &str) -> SqlError {
 /// Whether a column's default must be computed for each row.
 pub(crate) fn takes_from_sequence(column: &ColumnDef) -> bool {
     matches!(column.generated, Some(Generated::Identity { .. })) || column.default.as_deref().is_some_and(|d| !sequences_of(d).is_empty())
-}
-
-/// Whether an expression's text mentions a column of that name. What does not parse mentions everything.
-pub(crate) fn mentions(sql: &str, column: &str) -> bool {
-    parse_sql_expression(sql)
-        .map_or(true, |expr| crate::syntax::mentioned_columns::mentioned_columns(&expr).iter().any(|name| name == column))
-}
-
-/// An expression's text after a column was renamed.
-pub(super) fn renamed(sql: &str, from: &str, to: &str) -> Result<String, SqlError> {
-    struct Rename<'a>(&'a str, &'a str);
-    impl VisitorMut for Rename<'_> {
-        type Break = ();
-        fn post_visit_expr(&mut self, expr: &mut Expr) -> std::ops::ControlFlow<()> {
-            let ident = match expr {
-                Expr::Identifier(ident) => Some(ident),
-                Expr::CompoundIdentifier(parts) => parts.last_mut(),
-                _ => None,
-            };
-            if let Some(ident) = ident.filter(|i| fold(i) == self.0) {
-                let shown = quire_functions::quoted(self.1);
-                *ident = if shown == self.1 { Ident::new(self.1) } else { Ident::with_quote('"', self.1) };
-            }
-            std::ops::ControlFlow::Continue(())
-        }
-    }
-    let mut expr = parse_sql_expression(sql)?;
-    let _: std::ops::ControlFlow<()> = expr.visit(&mut Rename(from, to));
-    Ok(expr.to_string())
 }
 
 /// Whether every value of the one type is, as it is stored, a value of the other.
@@ -313,42 +321,4 @@ fn holds_all(from: SqlType, to: SqlType) -> bool {
         (Char(old), Char(new)) => new >= old,
         _ => false,
     }
-}
-
-/// Whether Postgres casts the one type to the other in assignments.
-pub(crate) fn assignable(from: SqlType, to: SqlType) -> bool {
-    use SqlType::*;
-    if let (Array(from), Array(to)) = (from, to) {
-        return assignable(from.ty(), to.ty());
-    }
-    let number = |ty| matches!(ty, Int2 | Int4 | Int8 | Float4 | Float8 | Numeric { .. } | Exact(_));
-    let text = |ty| matches!(ty, Text | Varchar(_) | Char(_) | Citext | Name | QuotedChar);
-    if let (Figure(from), Figure(to)) = (from, to) {
-        return from == to;
-    }
-    if let (Enum(_), Enum(_)) | (Range(_), Range(_)) | (Multirange(_), Multirange(_)) = (from, to) {
-        return from == to;
-    }
-    std::mem::discriminant(&from) == std::mem::discriminant(&to)
-        || text(to)
-        || number(from) && number(to)
-        || matches!(
-            (from, to),
-            (Date, Timestamp | Timestamptz)
-                | (Timestamp, Date | Time | Timestamptz)
-                | (Timestamptz, Date | Time | Timestamp)
-                | (Time, Interval | Timetz)
-                | (Timestamptz, Timetz)
-                | (Timetz, Time)
-                | (Interval, Time)
-                | (Inet, Cidr)
-                | (Cidr, Inet)
-                | (Macaddr, Macaddr8)
-                | (Macaddr8, Macaddr)
-                | (Money, Numeric { .. } | Exact(_))
-                | (Int4 | Int8 | Numeric { .. } | Exact(_), Money)
-                | (Hstore, Json | Jsonb)
-                | (Int2 | Int4 | Int8, Oid)
-                | (Oid, Int4 | Int8)
-        )
 }

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Statement, TableWithJoins};
+use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
-use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef, ViewDef};
+use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
+use quire_binder::{Binder, Clause, Options, Type};
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
-use crate::ddl::altered_definition::{Alteration, assignable};
+use crate::ddl::altered_definition::Alteration;
 use crate::dml::foreign_keys::key_text;
 use crate::dml::key_effects::{MIXED, foreign_key_violated};
+use crate::dml::own_queries::{exists, select, stored_rows};
 use crate::dml::table_writer::{TableWriter, WriteTarget};
-use crate::names::dependencies;
-use crate::names::planner_schema::{PlannerSchema, Within};
+use crate::lower::definitions::bind_default;
+use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::number;
-use crate::syntax::expressions::{self, all, any, both, column_of, equal, is_not_null, is_null, not, parse_sql_expression, quoted};
-use crate::syntax::queries;
 use crate::transaction::locks::Locks;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::scope::Scope;
@@ -34,10 +34,13 @@ pub(crate) struct NewDefinition {
     /// Columns in which no row may have NULL.
     pub(crate) not_null: Vec<ColumnId>,
     /// Columns whose values become others.
-    pub(crate) conversions: Vec<(ColumnId, Option<Expr>)>,
+    pub(crate) conversions: Vec<(ColumnId, Option<ast::Expr>)>,
     /// What was equal is so afterwards, in other tables, too.
     pub(crate) keeps_equal: bool,
 }
+
+/// Binds a condition over a table's rows.
+type Condition<'a> = dyn Fn(&mut Binder<'_>, &Relation) -> Result<Expr, SqlError> + 'a;
 
 impl NewDefinition {
     /// Constraints that ask something of the rows.
@@ -56,10 +59,7 @@ impl StatementContext {
             alteration.rewrite = true;
             return Ok(());
         }
-        let one_value = match &column.default {
-            None => true,
-            Some(default) => !self.is_volatile(default)?,
-        };
+        let one_value = bind_default(&self.cell, &column)?.is_none_or(|default| !default.is_volatile());
         let mut missing = None;
         if one_value && column.default.is_some() {
             let value = self.default_values(alteration.def(), &column, 1).await?;
@@ -75,36 +75,8 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Views that do not mean anything without the column.
-    pub(crate) async fn views_using(
-        &self,
-        alteration: &Alteration<'_>,
-        column: ColumnId,
-        transaction: &Transaction,
-    ) -> Result<Vec<Arc<ViewDef>>, SqlError> {
-        let table = &alteration.old;
-        let views = dependencies::direct_views(transaction.catalog(), table.id);
-        if views.is_empty() || table.column(column).is_none() {
-            return Ok(vec![]);
-        }
-        let mut without = table.as_ref().clone();
-        without.columns.retain(|c| c.id != column);
-        let known = |ids: &[ColumnId]| !ids.contains(&column);
-        without.constraints.retain(|constraint| constraint.kind.unique_columns().is_some_and(known));
-        let before = self.cell.get();
-        self.cell.set(transaction.scope_with(&without)?);
-        let mut using = vec![];
-        for view in views {
-            if self.cell.plan_view(&view, &Within::default()).await.is_err() {
-                using.push(view);
-            }
-        }
-        self.cell.set(before);
-        Ok(using)
-    }
-
     /// Looks at the rows for what the new definition asks of them, and records it.
-    pub(crate) async fn check_rows(&mut self, mut new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
+    pub(crate) async fn check_existing_rows(&mut self, mut new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
         let checked = !new.not_null.is_empty() || new.new_constraints().next().is_some();
         let needs_unwritten = !new.not_null.is_empty() || new.new_constraints().any(|one| !is_enforced(&new.def, one, transaction));
         let mut parents = vec![];
@@ -118,7 +90,7 @@ impl StatementContext {
             relaxed.constraints.retain(|_| !added.next().copied().unwrap_or(false));
             self.cell.set(transaction.scope_with(&relaxed)?);
             for id in &new.not_null {
-                self.check_no_nulls(&new.def, *id, transaction).await?;
+                self.check_no_nulls(&new.def, *id).await?;
             }
             for constraint in new.new_constraints() {
                 let parent = self.check_constraint(&new.def, constraint, transaction).await?;
@@ -146,12 +118,25 @@ impl StatementContext {
         Ok(())
     }
 
-    async fn check_no_nulls(&mut self, def: &TableDef, id: ColumnId, transaction: &Transaction) -> Result<(), SqlError> {
+    async fn check_no_nulls(&mut self, def: &TableDef, id: ColumnId) -> Result<(), SqlError> {
         let Some(column) = def.column(id) else { return Ok(()) };
-        match self.first_row(queries::any(rows_of(transaction, def, None), is_null(expressions::column(&column.name)))).await? {
-            Some(_) => Err(contains_nulls(def, column)),
-            None => Ok(()),
-        }
+        let nulls = self.rows_where(def, &[], &|_, rows| Ok(Expr::or(null_tests(columns_of(def, &[id], rows), true))))?;
+        self.first_row(nulls).await?.map_or(Ok(()), |_| Err(contains_nulls(def, column)))
+    }
+
+    /// A query of some columns of the stored rows that pass a condition.
+    pub(super) fn rows_where(&self, def: &TableDef, shown: &[ColumnId], condition: &Condition<'_>) -> Result<Query, SqlError> {
+        self.compose(|binder| {
+            let rows = stored_rows(binder, &self.as_scanned(def));
+            let condition = condition(binder, &rows)?;
+            let targets = if shown.is_empty() { vec![Expr::boolean(true)] } else { columns_of(def, shown, &rows) };
+            Ok(select(binder, targets, vec![rows], Some(condition)))
+        })
+    }
+
+    /// The definition that the scope has of a table: it lacks the constraints that are being checked.
+    fn as_scanned(&self, def: &TableDef) -> Arc<TableDef> {
+        self.cell.catalog().tables.get(&def.id).cloned().unwrap_or_else(|| Arc::new(def.clone()))
     }
 
     /// 23514, 23505, 23503. Gives the table that a foreign key references.
@@ -163,19 +148,19 @@ impl StatementContext {
     ) -> Result<Option<Arc<TableDef>>, SqlError> {
         match &constraint.kind {
             ConstraintKind::Check(sql) => {
-                let violating = queries::any(rows_of(transaction, def, None), not(parse_sql_expression(sql)?));
+                let violating = self.rows_where(def, &[], &|binder, _| binder.stored_condition(sql, Clause::Check).map(not))?;
                 if self.first_row(violating).await?.is_some() {
                     return Err(check_violated(def, &constraint.name));
                 }
             }
             ConstraintKind::Index { unique: true, form: Some(form), .. } if !form.is_over_columns() => {
-                if let Some(key) = self.repeated_key(def, form, rows_of(transaction, def, None)).await? {
+                if let Some(key) = self.repeated_key(&self.as_scanned(def), form).await? {
                     return Err(not_unique(def, &constraint.name, format!("{key} is duplicated.")));
                 }
             }
             ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
                 let form = IndexForm::over(columns);
-                if let Some(key) = self.repeated_key(def, &form, rows_of(transaction, def, None)).await? {
+                if let Some(key) = self.repeated_key(&self.as_scanned(def), &form).await? {
                     return Err(not_unique(def, &constraint.name, format!("{key} is duplicated.")));
                 }
             }
@@ -183,28 +168,29 @@ impl StatementContext {
                 let own = || Arc::new(def.clone());
                 let found = if *references == def.id { Some(own()) } else { transaction.catalog().tables.get(references).cloned() };
                 let parent = found.ok_or_else(|| SqlError::internal("the referenced table is gone"))?;
-                let (own, other) = (quoted("referencing"), quoted("referenced"));
-                let keys = columns_of(def, columns, &own);
-                let same = keys.iter().cloned().zip(columns_of(&parent, referenced, &other)).map(|(own, other)| equal(other, own));
-                let there = queries::any(rows_of(transaction, &parent, Some(other.clone())), all(same));
-                let missing = Expr::Exists { subquery: there, negated: true };
-                let pointing = keys.iter().cloned().map(is_not_null).chain([missing]);
-                let list = keys.iter().cloned().map(SelectItem::UnnamedExpr).collect();
-                let rows = || rows_of(transaction, def, Some(own.clone()));
-                if let Some(row) = self.first_row(queries::select(list, vec![rows()], Some(all(pointing)))).await? {
+                let dangling = self.rows_where(def, columns, &|binder, rows| {
+                    let (keys, other) = (columns_of(def, columns, rows), stored_rows(binder, &self.as_scanned(&parent)));
+                    let pairs = columns_of(&parent, referenced, &other).into_iter().zip(keys.clone());
+                    let same =
+                        pairs.map(|(other, own)| binder.operator("=", vec![other, own], Position::default())).collect::<Result<_, _>>()?;
+                    Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
+                })?;
+                if let Some(row) = self.first_row(dangling).await? {
                     let detail =
                         format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &self.statement_home())?, parent.name);
                     return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
                 }
                 if *full {
-                    let (null, some) = (any(keys.iter().cloned().map(is_null)), any(keys.iter().cloned().map(is_not_null)));
-                    if self.first_row(queries::any(rows(), both(null, some))).await?.is_some() {
+                    let mixed = self.rows_where(def, &[], &|_, rows| {
+                        Ok(Expr::and([true, false].map(|is_null| Expr::or(null_tests(columns_of(def, columns, rows), is_null))).into()))
+                    })?;
+                    if self.first_row(mixed).await?.is_some() {
                         return Err(foreign_key_violated(def, &constraint.name).with_detail(MIXED));
                     }
                 }
                 return Ok(Some(parent));
             }
-            ConstraintKind::Index { unique: false, .. } => self.exclude_stored(def, constraint, transaction).await?,
+            ConstraintKind::Index { unique: false, .. } => self.exclude_stored(def, constraint).await?,
         }
         Ok(None)
     }
@@ -218,31 +204,24 @@ impl StatementContext {
             c.had_nulls = false;
         });
         self.cell.set(transaction.scope());
-        let kept: Vec<&ColumnDef> = def.columns.iter().filter(|c| old.column(c.id).is_some() && !is_stored(c)).collect();
-        let mut items = vec![];
-        let mut targets = vec![];
-        for column in &kept {
-            let using = conversions.iter().find(|(id, _)| *id == column.id).and_then(|(_, using)| using.clone());
-            let own = || expressions::column(old.column(column.id).map_or(&column.name, |column| &column.name));
-            items.push(queries::item(using.unwrap_or_else(own), format!("quire:{}", items.len())));
-            targets.extend(def.columns.iter().position(|c| c.id == column.id));
-        }
-        if items.is_empty() {
-            items.push(queries::item(number(1), "quire:0"));
-        }
-        let select = queries::select(items, vec![rows_of(transaction, &old, None)], None);
-        let planned = query::plan(&self.context, Statement::Query(select)).await?;
-        for ((column, output), _) in kept.iter().zip(planned.columns.iter()).zip(&targets) {
-            let given = conversions.iter().any(|(id, using)| *id == column.id && using.is_some());
-            if given && !assignable(output.ty.stored(), column.ty) {
-                let message = format!(
-                    "result of USING clause for column \"{}\" cannot be cast automatically to type {}",
-                    column.name,
-                    column.ty.name()
-                );
-                return Err(SqlError::new("42804", message).with_hint("You might need to add an explicit cast."));
+        let targets: Vec<usize> =
+            (0..def.columns.len()).filter(|at| old.column(def.columns[*at].id).is_some() && !is_stored(&def.columns[*at])).collect();
+        let values = {
+            let env = SessionEnvironment::new(&self.cell);
+            let binder = &mut Binder::new(&env, Options::default(), vec![]);
+            let rows = stored_rows(binder, &old);
+            let mut values = vec![];
+            for column in targets.iter().map(|at| &def.columns[*at]) {
+                let own = columns_of(&old, &[column.id], &rows).remove(0);
+                values.push(match conversions.iter().find(|(id, _)| *id == column.id) {
+                    Some((_, using)) => converted(binder, own, using.as_ref(), column, keeps_equal)?,
+                    None => own,
+                });
             }
-        }
+            values.extend(values.is_empty().then(|| Expr::boolean(true)));
+            select(binder, values, vec![rows], None)
+        };
+        let planned = query::plan(&self.context, &self.cell, values).await?;
         let (_, mut rows) = query::start(&self.context, &planned).await?;
         transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
         self.cell.set(transaction.scope());
@@ -275,7 +254,7 @@ impl StatementContext {
         self.cell.set(transaction.scope());
         let converted: Vec<ColumnId> = conversions.iter().filter(|_| !keeps_equal).map(|(id, _)| *id).collect();
         for constraint in def.constraints.iter().filter(|constraint| constraint.kind.exclusion().is_some()) {
-            self.exclude_stored(&def, constraint, transaction).await?;
+            self.exclude_stored(&def, constraint).await?;
         }
         self.check_foreign_keys(&def, &origins, &converted, transaction).await
     }
@@ -286,6 +265,35 @@ impl StatementContext {
 pub(super) fn is_enforced(table: &TableDef, constraint: &ConstraintDef, transaction: &Transaction) -> bool {
     let Some(committed) = transaction.view().catalog.tables.get(&table.id) else { return false };
     committed.constraints.iter().any(|old| old.not_valid && old.name == constraint.name && old.kind == constraint.kind)
+}
+
+/// A column's value in its new type. Renamed labels come as text, which only an explicit cast converts.
+fn converted(binder: &mut Binder<'_>, own: Expr, using: Option<&ast::Expr>, column: &ColumnDef, is_label: bool) -> Result<Expr, SqlError> {
+    let (value, ty) = (using.map_or(Ok(own), |using| binder.expr_in(using, Clause::Transform))?, Type::of_column(column, binder.catalog()));
+    binder.coerce(value, ty, if is_label { CastContext::Explicit } else { CastContext::Assignment })?.ok_or_else(|| {
+        let message =
+            format!("result of USING clause for column \"{}\" cannot be cast automatically to type {}", column.name, binder.shown(ty));
+        SqlError::new("42804", message).with_hint("You might need to add an explicit cast.")
+    })
+}
+
+/// Some columns of a table in a query.
+pub(super) fn columns_of(def: &TableDef, columns: &[ColumnId], rows: &Relation) -> Vec<Expr> {
+    columns.iter().filter_map(|id| def.columns.iter().position(|column| column.id == *id)).map(|at| rows.columns[at].expr()).collect()
+}
+
+/// Whether each value is NULL, or whether each is not. A composite value whose fields are all NULL is a value, so its text is tested.
+pub(super) fn null_tests(values: Vec<Expr>, is_null: bool) -> Vec<Expr> {
+    let test = |value: Expr| {
+        let value =
+            if value.ty.is_builtin() { value } else { Expr::new(ExprKind::Cast(Box::new(value), CastContext::Explicit), Type::TEXT) };
+        Expr::new(ExprKind::Is(Box::new(value), if is_null { Test::Null } else { Test::NotNull }), Type::BOOL)
+    };
+    values.into_iter().map(test).collect()
+}
+
+pub(super) fn not(condition: Expr) -> Expr {
+    Expr::new(ExprKind::Not(Box::new(condition)), Type::BOOL)
 }
 
 fn is_stored(column: &ColumnDef) -> bool {
@@ -324,15 +332,4 @@ fn not_unique(def: &TableDef, constraint: &str, detail: String) -> SqlError {
         .with_detail(detail)
         .on_table(def)
         .on_constraint(constraint)
-}
-
-/// Columns of a table that a query calls so.
-fn columns_of(def: &TableDef, columns: &[ColumnId], alias: &Ident) -> Vec<Expr> {
-    columns.iter().filter_map(|id| def.column(*id)).map(|column| column_of(alias, &column.name)).collect()
-}
-
-/// The table in FROM, with all of its rows.
-pub(crate) fn rows_of(transaction: &Transaction, def: &TableDef, alias: Option<Ident>) -> TableWithJoins {
-    let schema = transaction.catalog().schemas.get(&def.schema).map(|s| s.name.clone()).unwrap_or_default();
-    queries::table(PlannerSchema::AllRows { schema }.relation(&def.name), alias)
 }

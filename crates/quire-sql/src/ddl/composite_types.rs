@@ -3,17 +3,23 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
+use quire_binder::Type;
+use quire_binder::tree::{Expr, ExprKind, Step};
 use quire_functions::functions::is_spelled_once;
 use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeId, TypeKind};
 
 use crate::SqlError;
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::index_forms::type_of;
+use crate::ddl::policies::redefined;
+use crate::ddl::rewritten_definitions::Rewriting;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies::described;
+use crate::names::resolver::Resolver;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::collations;
 use crate::syntax::identifiers::fold;
-use crate::syntax::type_names::{domain_of, sql_type};
 use crate::syntax::user_types::AttributeAction;
 use crate::transaction::state::Transaction;
 
@@ -21,7 +27,7 @@ use crate::transaction::state::Transaction;
 const ATTRIBUTES_MAX: usize = 1600;
 
 /// What a CREATE TYPE says.
-pub(super) fn declared(given: &[UserDefinedTypeCompositeAttributeDef]) -> Result<Vec<AttributeDef>, SqlError> {
+pub(super) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver: &Resolver<'_>) -> Result<Vec<AttributeDef>, SqlError> {
     let mut attributes: Vec<AttributeDef> = vec![];
     for one in given {
         let name = fold(&one.name);
@@ -29,15 +35,15 @@ pub(super) fn declared(given: &[UserDefinedTypeCompositeAttributeDef]) -> Result
             return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
         }
         one.collation.iter().try_for_each(collations::check)?;
-        attributes.push(attribute(name, &one.data_type)?);
+        attributes.push(attribute(name, &one.data_type, resolver)?);
     }
     Ok(attributes)
 }
 
-fn attribute(name: String, data_type: &DataType) -> Result<AttributeDef, SqlError> {
-    let ty = sql_type(data_type)?;
+fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>) -> Result<AttributeDef, SqlError> {
+    let ColumnType { ty, domain, .. } = ColumnType::named(data_type, resolver)?;
     check_column_type(&name, ty)?;
-    Ok(AttributeDef { ty, domain: domain_of(data_type), name, is_dropped: false })
+    Ok(AttributeDef { ty, domain, name, is_dropped: false })
 }
 
 /// 42P16 for a column of rows of no declared type, and 0A000 for one of a relation's rows.
@@ -55,7 +61,7 @@ pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError>
 }
 
 /// 0A000 for a type of a unique key whose values may be equal and be kept in different texts: keys are told apart by what is kept.
-pub(super) fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
+fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
     match (ty, ty.element()) {
         (SqlType::Composite(id), _) => check_key_attributes(&catalog.attributes(id).unwrap_or_default()),
         (_, Some(SqlType::Composite(_))) => Err(SqlError::unsupported("a unique key over arrays of a composite type")),
@@ -96,7 +102,11 @@ fn holds(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
 /// A table's column whose values hold some of a type, as messages name it.
 pub(super) fn column_with(catalog: &Catalog, id: TypeId) -> Option<String> {
     catalog.tables.values().find_map(|table| {
-        let column = table.columns.iter().find(|column| holds(catalog, column.ty, id))?;
+        let is_within = |domain: TypeId| catalog.types.domains(domain).iter().any(|ty| ty.id == id);
+        let column = table
+            .columns
+            .iter()
+            .find(|column| holds(catalog, column.ty, id) || Type::element_domain(column, catalog).is_some_and(is_within))?;
         Some(format!("{}.{}", table.name, column.name))
     })
 }
@@ -166,7 +176,7 @@ impl StatementContext {
                 let name = fold(name);
                 match place_of(attributes, &name) {
                     Some(place) => {
-                        self.check_unnamed(ty, &name, "drop", transaction)?;
+                        self.check_unnamed(ty, &name, transaction)?;
                         attributes[place].is_dropped = true;
                     }
                     None if *if_exists => self.notice("NOTICE", "00000", format!("{}, skipping", missing(&name).message)),
@@ -187,7 +197,11 @@ impl StatementContext {
                 if place_of(attributes, &new).is_some() {
                     return Err(taken(&new));
                 }
-                self.check_unnamed(ty, &old, "rename", transaction)?;
+                let catalog = transaction.catalog().clone();
+                let edit = |expr: &mut Expr| field_named(expr, ty.id, &old, &catalog).map(|name| name.clone_from(&new)).is_some();
+                let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&self.cell), edit: &edit }.all()?;
+                changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
+                tables.into_iter().try_for_each(|table| redefined("ALTER TYPE", table, transaction))?;
                 attributes[place].name = new;
             }
         }
@@ -196,7 +210,7 @@ impl StatementContext {
 
     /// An attribute of a type that the session's role must be allowed to use.
     fn new_attribute(&self, name: &Ident, data_type: &DataType, transaction: &mut Transaction) -> Result<AttributeDef, SqlError> {
-        let attribute = attribute(fold(name), &self.types_named(vec![data_type.clone()])?.remove(0))?;
+        let attribute = attribute(fold(name), data_type, &self.resolver(transaction, &self.search_path()))?;
         if let Some(id) = attribute.domain.or(attribute.ty.of_user()) {
             self.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
         }
@@ -204,18 +218,29 @@ impl StatementContext {
     }
 
     /// 2BP01 while a view names an attribute: its text would mean nothing then.
-    fn check_unnamed(&mut self, ty: &TypeDef, attribute: &str, what: &str, transaction: &Transaction) -> Result<(), SqlError> {
+    fn check_unnamed(&mut self, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
         let (catalog, path) = (transaction.catalog(), self.search_path());
-        let named = format!(".{}", Ident::with_quote('"', attribute));
-        let reads_type =
-            |id| catalog.tables.get(&id).is_some_and(|table| table.columns.iter().any(|column| holds(catalog, column.ty, ty.id)));
-        let mut views = catalog.views.values();
-        let Some(view) = views.find(|view| view.sql.contains(&named) && view.reads.iter().any(|read| reads_type(read.id))) else {
+        let rewriting =
+            Rewriting { env: &SessionEnvironment::new(&self.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
+        let Some(view) = catalog.views.values().find_map(|view| rewriting.view(view).transpose()).transpose()? else {
             return Ok(());
         };
         let column = format!("column {attribute} of composite type {}", shown(catalog, &path, ty));
-        let error = SqlError::new("2BP01", format!("cannot {what} {column} because other objects depend on it"));
+        let error = SqlError::new("2BP01", format!("cannot drop {column} because other objects depend on it"));
         Err(error.with_detail(format!("{} depends on {column}", described(catalog, &path, view.id))))
+    }
+}
+
+/// The name by which an expression selects this attribute of a composite type.
+fn field_named<'e>(expr: &'e mut Expr, ty: TypeId, attribute: &str, catalog: &Catalog) -> Option<&'e mut String> {
+    let (row, step) = match &mut expr.kind {
+        ExprKind::Part(row, step) => (row.ty, step),
+        ExprKind::WithPart(pair, steps) => (pair[0].ty, steps.first_mut()?),
+        _ => return None,
+    };
+    match step {
+        Step::Field(_, name) if row.base(catalog).oid == ty.0 && name == attribute => Some(name),
+        _ => None,
     }
 }
 

@@ -1,12 +1,18 @@
-//! Dependent views of a dropped relation: RESTRICT and CASCADE.
+//! The definitions that depend on a dropped relation or column: RESTRICT and CASCADE.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use quire_types::{CatalogChange, TableId};
+use quire_binder::Dependency;
+use quire_binder::stored::{self, Site};
+use quire_types::{CatalogChange, ColumnId, FunctionId, TableId, ViewDef};
 
 use crate::SqlError;
-use crate::ddl::policies::{described as described_policy, policies_reading};
-use crate::names::dependencies::{dependent_views, described};
+use crate::ddl::policies::{PolicyOf, described as described_policy, policies_reading};
+use crate::lower::definitions::{bound_body, if_meaningful};
+use crate::lower::environment::SessionEnvironment;
+use crate::names::dependencies::{dependent_views, described, direct_views, read_by_body};
+use crate::names::functions::signature;
 use crate::names::materialized_views::owner;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -24,7 +30,7 @@ impl StatementContext {
         let path = self.search_path();
         let views = dependent_views(&catalog, of);
         let going: BTreeSet<TableId> = of.iter().copied().chain(views.iter().map(|(view, _)| view.id)).collect();
-        let policies = policies_reading(&catalog, &going, false);
+        let policies = policies_reading(&catalog, &going);
         if views.is_empty() && policies.is_empty() {
             return Ok(vec![]);
         }
@@ -32,7 +38,7 @@ impl StatementContext {
         if !cascade {
             let mut lines: Vec<String> = views.iter().map(|(view, on)| format!("{} depends on {}", name(view.id), name(*on))).collect();
             for on in &going {
-                let reading = policies_reading(&catalog, &BTreeSet::from([*on]), false);
+                let reading = policies_reading(&catalog, &BTreeSet::from([*on]));
                 let reading = reading.iter().filter(|policy| policies.contains(policy));
                 lines.extend(reading.map(|policy| format!("{} depends on {}", described_policy(&catalog, &path, policy), name(*on))));
             }
@@ -49,6 +55,52 @@ impl StatementContext {
             }
         }
         Ok(dropped)
+    }
+
+    /// The views that name a column.
+    pub(super) fn views_using(&self, table: TableId, column: ColumnId, transaction: &Transaction) -> Result<Vec<Arc<ViewDef>>, SqlError> {
+        let (env, mut using) = (SessionEnvironment::new(&self.cell).with_catalog(transaction.catalog().clone()), vec![]);
+        for view in direct_views(transaction.catalog(), table) {
+            let bound = if_meaningful(stored::view(&env, &view))?;
+            using.extend(
+                bound.is_some_and(|(_, findings)| findings.dependencies.contains(&Dependency::Column(table, column))).then_some(view),
+            );
+        }
+        Ok(using)
+    }
+
+    /// The policies that name a column.
+    pub(super) fn policies_using(&self, table: TableId, column: ColumnId, transaction: &Transaction) -> Result<Vec<PolicyOf>, SqlError> {
+        let (env, mut using) = (SessionEnvironment::new(&self.cell).with_catalog(transaction.catalog().clone()), vec![]);
+        for own in transaction.catalog().tables.values() {
+            let conditions = own.row_security.policies.iter().flat_map(|policy| policy.exprs().map(move |condition| (policy, condition)));
+            for (policy, condition) in conditions.filter(|(_, condition)| condition.reads.iter().any(|read| read.id == table)) {
+                let Some(bound) = if_meaningful(Site::Policy(own, &condition.reads).read(&env, &condition.sql))? else { continue };
+                if bound.dependencies.contains(&Dependency::Column(table, column)) || own.id == table && bound.columns().contains(&column) {
+                    using.push((own.id, policy.name.clone()));
+                }
+            }
+        }
+        using.dedup();
+        Ok(using)
+    }
+
+    /// The functions whose bound bodies name a column, each as messages call it.
+    pub(super) fn functions_using(
+        &self,
+        table: TableId,
+        column: ColumnId,
+        transaction: &Transaction,
+    ) -> Result<BTreeMap<FunctionId, String>, SqlError> {
+        let (env, mut using) = (SessionEnvironment::new(&self.cell).with_catalog(transaction.catalog().clone()), BTreeMap::new());
+        for function in transaction.catalog().functions.0.values().filter(|function| read_by_body(function).any(|id| id == table)) {
+            if if_meaningful(bound_body(&env, function))?
+                .is_some_and(|(_, dependencies)| dependencies.contains(&Dependency::Column(table, column)))
+            {
+                using.insert(function.id, format!("function {}", signature(transaction.catalog(), &self.search_path(), function)));
+            }
+        }
+        Ok(using)
     }
 
     /// The notice of a CASCADE.

@@ -3,32 +3,38 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ColumnOption, DropBehavior, DropDomain, Expr, Ident, ObjectName};
+use quire_binder::stored::Site;
+use quire_binder::tree::walk::replacing;
+use quire_binder::{Clause, Type};
 use quire_types::{
-    CatalogChange, ColumnId, CommentTarget, DomainDef, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeKind,
+    CatalogChange, ColumnDef, ColumnId, CommentTarget, DomainDef, Rights, RightsTarget, TableDef, TypeChange, TypeDef, TypeKind,
 };
 
 use crate::SqlError;
-use crate::ddl::altered_rows::rows_of;
+use crate::ddl::altered_rows::{columns_of, not, null_tests};
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::composite_types::column_with;
-use crate::ddl::table_builder::default_text;
+use crate::ddl::expressions::default_text;
 use crate::dml::response::Response;
-use crate::names::now_literals::{settle_casts, settle_value, settle_zones};
+use crate::lower::domain_checks::DomainChecks;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::user_types::domain_default;
-use crate::planner::domain_checks::DomainChecks;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::{self, is_null, not, parse_sql_expression, quoted};
+use crate::syntax::collations;
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::type_names::{domain_of, sql_type};
 use crate::syntax::user_types::{CreateDomain, DomainAction};
-use crate::syntax::{collations, queries};
 use crate::transaction::state::Transaction;
 
 pub(crate) fn not_a_domain(name: &str) -> SqlError {
     SqlError::new("42809", format!("\"{name}\" is not a domain"))
 }
 
+fn base_of(domain: &DomainDef) -> Type {
+    Type::of_declared(domain.ty, domain.over)
+}
+
 /// Adds a CHECK; one without a name gets the first of `d_check`, `d_check1`, … that is free.
-fn add_check(domain: &str, name: Option<&Ident>, expr: &Expr, checks: &mut Vec<(String, String)>) -> Result<(), SqlError> {
+fn add_check(domain: &str, name: Option<&Ident>, sql: String, checks: &mut Vec<(String, String)>) -> Result<(), SqlError> {
     let is_taken = |name: &str| checks.iter().any(|(other, _)| other == name);
     let mut names = std::iter::once(format!("{domain}_check")).chain((1..).map(|number| format!("{domain}_check{number}")));
     let name = match name {
@@ -38,7 +44,7 @@ fn add_check(domain: &str, name: Option<&Ident>, expr: &Expr, checks: &mut Vec<(
     if is_taken(&name) {
         return Err(SqlError::new("42710", format!("constraint \"{name}\" for domain \"{domain}\" already exists")));
     }
-    checks.push((name, expr.to_string()));
+    checks.push((name, sql));
     Ok(())
 }
 
@@ -52,8 +58,8 @@ struct Asked {
 impl StatementContext {
     pub(crate) fn create_domain(&mut self, create: &CreateDomain, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let name = split(&create.name)?.1;
-        let data_type = self.types_named(vec![create.column.data_type.clone()])?.remove(0);
-        let (ty, over) = (sql_type(&data_type)?, domain_of(&data_type));
+        let ColumnType { ty, domain: over, .. } =
+            ColumnType::named(&create.column.data_type, &self.resolver(transaction, &self.search_path()))?;
         if let Some(id) = ty.of_user() {
             self.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
         }
@@ -63,10 +69,10 @@ impl StatementContext {
                 ColumnOption::Null => {}
                 ColumnOption::Collation(collation) => collations::check(collation)?,
                 ColumnOption::NotNull => domain.not_null = true,
-                ColumnOption::Default(value) => domain.default = self.domain_value(value, ty, transaction)?,
+                ColumnOption::Default(value) => domain.default = default_text(&self.cell, &name, base_of(&domain), value)?,
                 ColumnOption::Check(check) => {
-                    let condition = self.domain_condition(&check.expr, ty)?;
-                    add_check(&name, option.name.as_ref().or(check.name.as_ref()), &condition, &mut domain.checks)?;
+                    let condition = self.domain_condition(&check.expr, &domain)?;
+                    add_check(&name, option.name.as_ref().or(check.name.as_ref()), condition, &mut domain.checks)?;
                 }
                 other => return Err(SqlError::syntax(format!("constraint {other} is not possible for domains"))),
             }
@@ -76,29 +82,16 @@ impl StatementContext {
         Ok(Response::Complete("CREATE DOMAIN".into()))
     }
 
-    /// The text of a DEFAULT; `None` for NULL.
-    fn domain_value(&self, value: &Expr, ty: SqlType, transaction: &Transaction) -> Result<Option<String>, SqlError> {
-        let mut value = value.clone();
-        self.resolve_expression(&mut value)?;
-        settle_value(&mut value, ty, &self.statement_home())?;
-        let path = self.search_path();
-        default_text(&value, &self.resolver(transaction, &path))
+    /// The stored text of a CHECK.
+    fn domain_condition(&self, condition: &Expr, domain: &DomainDef) -> Result<String, SqlError> {
+        let env = SessionEnvironment::new(&self.cell);
+        Site::Domain(base_of(domain)).bind(&env, condition)?.stored(&env)
     }
 
-    /// The condition of a CHECK with its names resolved.
-    fn domain_condition(&self, condition: &Expr, ty: SqlType) -> Result<Expr, SqlError> {
-        let mut condition = condition.clone();
-        self.resolve_expression(&mut condition)?;
-        let home = self.statement_home();
-        settle_casts(&mut condition, &home)?;
-        settle_zones(&mut condition, &|_| ty == SqlType::Timestamptz, &home)?;
-        Ok(condition)
-    }
-
-    /// A definition's CHECKs must mean something.
+    /// 0A000 for a CHECK that Quire cannot compute.
     fn check_domain(&mut self, ty: &TypeDef, transaction: &Transaction) -> Result<(), SqlError> {
         self.cell.set(transaction.scope());
-        DomainChecks::of(ty.id, &transaction.catalog().types, &self.context.state()).map(|_| ())
+        DomainChecks::of(&self.context.state(), &self.cell, Type::new(ty.id.0)).map(|_| ())
     }
 
     pub(crate) async fn alter_domain(
@@ -115,7 +108,7 @@ impl StatementContext {
             DomainAction::SetSchema(schema) => return self.move_type(was, schema, transaction).map(|()| done),
             _ => {}
         }
-        let asked = self.altered_domain(&was.name, &mut domain, action, transaction)?;
+        let asked = self.altered_domain(&was.name, &mut domain, action)?;
         if (asked.forbids_null || !asked.checks.is_empty())
             && let Some(column) = column_with(transaction.catalog(), was.id)
         {
@@ -143,13 +136,7 @@ impl StatementContext {
     }
 
     /// Changes a definition; what that asks of the values that there are.
-    fn altered_domain(
-        &mut self,
-        name: &str,
-        domain: &mut DomainDef,
-        action: &DomainAction,
-        transaction: &Transaction,
-    ) -> Result<Asked, SqlError> {
+    fn altered_domain(&mut self, name: &str, domain: &mut DomainDef, action: &DomainAction) -> Result<Asked, SqlError> {
         let mut asked = Asked::default();
         let missing = |check: &str| SqlError::new("42704", format!("constraint \"{check}\" of domain \"{name}\" does not exist"));
         match action {
@@ -160,11 +147,11 @@ impl StatementContext {
             }
             DomainAction::DropNotNull => domain.not_null = false,
             DomainAction::SetDefault(None) => domain.default = None,
-            DomainAction::SetDefault(Some(value)) => domain.default = self.domain_value(value, domain.ty, transaction)?,
+            DomainAction::SetDefault(Some(value)) => domain.default = default_text(&self.cell, name, base_of(domain), value)?,
             DomainAction::AddCheck { name: check, condition, not_valid } => {
-                let condition = self.domain_condition(condition, domain.ty)?;
-                add_check(name, check.as_ref(), &condition, &mut domain.checks)?;
-                asked.checks.extend((!not_valid).then(|| condition.to_string()));
+                let condition = self.domain_condition(condition, domain)?;
+                add_check(name, check.as_ref(), condition.clone(), &mut domain.checks)?;
+                asked.checks.extend((!not_valid).then_some(condition));
             }
             DomainAction::DropConstraint { name: dropped, if_exists } => {
                 let (dropped, count) = (fold(dropped), domain.checks.len());
@@ -206,11 +193,13 @@ impl StatementContext {
             return Ok(());
         }
         for column in columns.iter().filter_map(|id| table.column(*id)) {
-            self.check_values(table, &column.name, asked, transaction).await?;
+            self.check_values(table, column, asked).await?;
         }
         // Whoever planned a change of its rows by the old definition must plan it again.
         let mut def = TableDef { version: table.version + 1, ..table.clone() };
-        for column in def.columns.iter_mut().filter(|column| columns.contains(&column.id) && column.default == *default_was) {
+        let catalog = transaction.catalog().clone();
+        let takes_default = |column: &ColumnDef| column.default == *default_was && Type::element_domain(column, &catalog).is_none();
+        for column in def.columns.iter_mut().filter(|column| columns.contains(&column.id) && takes_default(column)) {
             column.default = column.domain.and_then(|id| domain_default(&types, id));
         }
         let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
@@ -221,15 +210,23 @@ impl StatementContext {
     }
 
     /// Whether the values that a column has are what the domain asks for now. 23502, 23514.
-    async fn check_values(&mut self, table: &TableDef, column: &str, asked: &Asked, transaction: &Transaction) -> Result<(), SqlError> {
-        let (rows, value) = (|| rows_of(transaction, table, None), expressions::column(column));
-        if asked.forbids_null && self.first_row(queries::any(rows(), is_null(value.clone()))).await?.is_some() {
+    async fn check_values(&mut self, table: &TableDef, column: &ColumnDef, asked: &Asked) -> Result<(), SqlError> {
+        let (id, base, column) = ([column.id], Type::of(column.ty), &column.name);
+        let nulls = self.rows_where(table, &[], &|_, rows| Ok(null_tests(columns_of(table, &id, rows), true).remove(0)))?;
+        if asked.forbids_null && self.first_row(nulls).await?.is_some() {
             return Err(SqlError::new("23502", format!("column \"{column}\" of table \"{}\" contains null values", table.name)));
         }
         for check in &asked.checks {
-            let values = queries::select(vec![queries::item(value.clone(), "value")], vec![rows()], None);
-            let values = queries::derived(values, quoted("of_domain"), vec![]);
-            if self.first_row(queries::any(values, not(parse_sql_expression(check)?))).await?.is_some() {
+            let violating = self.rows_where(table, &[], &|binder, rows| {
+                let own = binder.cast(columns_of(table, &id, rows).remove(0), base)?;
+                binder.in_level(|binder| {
+                    let value = binder.add_columns("", vec![("value".into(), base)]).columns[0].id;
+                    let mut condition = binder.stored_condition(check, Clause::Check)?;
+                    condition.walk_mut(&mut replacing(|expr| (expr.as_column() == Some(value)).then(|| own.clone())));
+                    Ok(not(condition))
+                })
+            })?;
+            if self.first_row(violating).await?.is_some() {
                 let message = format!("column \"{column}\" of table \"{}\" contains values that violate the new constraint", table.name);
                 return Err(SqlError::new("23514", message));
             }

@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::ddl::alter_table::depended_on;
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::policies::{self, PolicyOf};
-use crate::names::dependencies::described;
+use crate::names::dependencies::{described, read_by_body};
 use crate::names::function_calls::calls;
 use crate::names::functions::signature;
 use crate::names::materialized_views::relation_of;
@@ -97,7 +97,8 @@ impl StatementContext {
         let domains: Vec<_> = catalog.types.0.values().filter(|ty| domain_calls(&ty.kind, id)).collect();
         users.extend(domains.iter().map(|domain| format!("type {}", domain.name)));
         let needs_it = |other: &&Arc<FunctionDef>| {
-            let in_body = matches!(&other.body, FunctionBody::Parsed { sql, .. } if calls(sql, id));
+            let in_body = matches!(&other.body, FunctionBody::Parsed { sql, .. } if calls(sql, id))
+                || other.given().filter_map(|argument| argument.default.as_deref()).any(|sql| calls(sql, id));
             other.id != id && !going.contains(&other.id) && (in_body || other.calls().any(|called| called == id))
         };
         let functions: Vec<Arc<FunctionDef>> = catalog.functions.0.values().filter(needs_it).cloned().collect();
@@ -134,7 +135,7 @@ impl StatementContext {
         Ok(users)
     }
 
-    /// Functions that take or give the rows of relations which a DROP has taken from `before`: 2BP01, or with CASCADE they go too.
+    /// Functions that take, give or read the rows of relations which a DROP has taken from `before`: 2BP01, or with CASCADE they go too.
     pub(crate) async fn drop_functions_of_rows(
         &mut self,
         before: &Catalog,
@@ -142,9 +143,10 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         let (path, now) = (self.search_path(), transaction.catalog().clone());
-        let is_gone = |id: &TableId| !now.tables.contains_key(id) && !now.views.contains_key(id);
+        let is_gone = |id: &TableId| before.schema_of(*id).is_some() && !now.tables.contains_key(id) && !now.views.contains_key(id);
         let without_rows = |function: &Arc<FunctionDef>| {
-            let relation = described(before, &path, function.types().filter_map(FunctionType::relation).find(is_gone)?);
+            let relation =
+                described(before, &path, function.types().filter_map(FunctionType::relation).chain(read_by_body(function)).find(is_gone)?);
             Some((function.id, format!("{} {}", function.kind_name(), signature(before, &path, function)), relation))
         };
         let left: Vec<(FunctionId, String, String)> = now.functions.0.values().filter_map(without_rows).collect();
@@ -162,7 +164,7 @@ impl StatementContext {
         let path = self.search_path();
         let catalog = transaction.catalog().clone();
         let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let mut alteration = Alteration::new(table.clone(), &resolver);
+        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
         let marked: Vec<bool> = table.constraints.iter().map(|constraint| constraint_calls(&constraint.kind, id)).collect();
         alteration.drop_constraints(&marked);
         for column in table.columns.iter().filter(|column| column_calls(column, id)) {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::ObjectName;
+use quire_binder::stored::Site;
+use quire_binder::{Binder, FunctionArguments, Options, Type, deparse};
 use quire_types::{
     AggregateDef, ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionKind,
     FunctionType, FunctionVolatility, Rights, RightsTarget, SchemaId,
@@ -14,11 +16,14 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
 use crate::base::settings::Settings;
 use crate::dml::response::Response;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{check_result, function_type, missing_routine, shown_type, signature, value_type};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::RoleSetting;
+use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::{fold, split};
+use crate::syntax::parse::{TextSource, parse_from};
 use crate::syntax::routines::{
     ArgumentSyntax, BodySyntax, CreateAggregate, CreateRoutine, RoutineAction, RoutineKind, RoutineName, RoutineOption, RoutineStatement,
 };
@@ -41,7 +46,7 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         match statement {
-            RoutineStatement::Create(create) => self.create_routine(create, transaction).await,
+            RoutineStatement::Create(create) => self.create_routine(create, transaction),
             RoutineStatement::CreateAggregate(create) => self.create_aggregate(create, transaction),
             RoutineStatement::Alter { routine, action } => self.alter_routine(routine, action, transaction),
             RoutineStatement::Drop { routines, if_exists, cascade } => {
@@ -51,7 +56,7 @@ impl StatementContext {
         }
     }
 
-    async fn create_routine(&mut self, create: &CreateRoutine, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    fn create_routine(&mut self, create: &CreateRoutine, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let what = if create.is_procedure { "CREATE PROCEDURE" } else { "CREATE FUNCTION" };
         let schema = self.schema_for_routine(&create.name, transaction)?;
         let path = self.search_path();
@@ -90,15 +95,34 @@ impl StatementContext {
         if function.rows.is_some() && !function.returns_set {
             return Err(SqlError::new("22023", "ROWS is not applicable when function does not return a set"));
         }
-        if let FunctionBody::Parsed { sql, reads } = &mut function.body {
-            (*sql, *reads) = self.lasting_body(sql, transaction.catalog())?;
-        }
-        self.put_routine(what, function, create.or_replace, transaction).await?;
+        self.bind_routine(&mut function).map_err(SqlError::without_place)?;
+        self.put_routine(what, function, create.or_replace, transaction)?;
         Ok(Response::Complete(what.into()))
     }
 
+    /// Replaces the defaults of arguments, and a body that is not in quotes, by their stored texts.
+    fn bind_routine(&self, function: &mut FunctionDef) -> Result<(), SqlError> {
+        let env = SessionEnvironment::new(&self.cell);
+        for argument in &mut function.arguments {
+            if let Some(sql) = &mut argument.default {
+                *sql = Site::Default("", Type::of_function(argument.ty)).bind(&env, &parse_sql_expression(sql)?)?.stored(&env)?;
+            }
+        }
+        let FunctionBody::Parsed { sql, .. } = &function.body else { return Ok(()) };
+        let arguments = FunctionArguments(function);
+        if arguments.types().iter().any(|ty| ty.is_polymorphic()) {
+            return Err(invalid("SQL function with unquoted function body cannot have polymorphic arguments"));
+        }
+        let options = Options { variables: Some(&arguments), ..Options::default() };
+        let written = parse_from(sql, TextSource::User)?;
+        let statements = written.iter().map(|statement| Binder::new(&env, options, arguments.types()).statement(statement));
+        let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        function.body = deparse::stored_body(&env, &statements)?;
+        Ok(())
+    }
+
     /// Makes a function, or puts it in the place of the one that there is.
-    async fn put_routine(
+    fn put_routine(
         &mut self,
         what: &str,
         mut function: FunctionDef,
@@ -121,7 +145,7 @@ impl StatementContext {
             // It may call itself.
             self.cell.set(transaction.scope());
             match now.language.as_str() {
-                "sql" => self.check_body(&now).await?,
+                "sql" => self.check_body(&now)?,
                 _ => self.check_procedural(&now, transaction)?,
             }
         }

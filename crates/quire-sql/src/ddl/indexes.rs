@@ -5,6 +5,7 @@
 //! written for either.
 
 use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
+use quire_binder::Clause;
 use quire_functions::functions::has_terms;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 
@@ -12,7 +13,8 @@ use crate::SqlError;
 use crate::base::builtin::BLOOM;
 use crate::ddl::alter_table::{ForeignKeyOf, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
 use crate::ddl::altered_definition::Alteration;
-use crate::ddl::index_forms::{has_class, no_class};
+use crate::ddl::expressions::{condition_text, key_part};
+use crate::ddl::index_forms::{has_class, no_class, type_of};
 use crate::ddl::index_options::{index_options, named_values};
 use crate::ddl::partitions::check_not_inherited;
 use crate::ddl::table_builder::{TableBuilder, constraint_exists};
@@ -21,11 +23,9 @@ use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::inherited::constraint_below;
 use crate::names::resolver::{Relation, Resolver};
-use crate::pg_catalog::indexes::is_call;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
 use crate::postgres::storage_parameters::{self, Owner};
-use crate::syntax::collations;
 use crate::syntax::exclusions::Exclusion;
 use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
 use crate::syntax::pg_statement::{DropIndexes, IndexAction};
@@ -58,7 +58,7 @@ impl StatementContext {
         if create.concurrently && table.is_partitioned() {
             return Err(SqlError::new("0A000", format!("cannot create index on partitioned table \"{}\" concurrently", table.name)));
         }
-        let mut alteration = Alteration::new(table.clone(), &resolver);
+        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
         let form = asked_form(&create, &alteration.builder)?;
         let (name, is_only) = match create.name.as_ref().map(split).transpose()? {
             Some((Some(marker), name)) if marker == ONLY => (Some(name), true),
@@ -263,7 +263,7 @@ impl TableBuilder<'_> {
 fn is_served(form: &IndexForm, table: &TableDef) -> bool {
     let is_searched = |key: &IndexKey| match key.part {
         KeyPart::Column(id) => table.column(id).is_some_and(|column| has_terms(column.ty)),
-        // Its type is not settled yet; a class is named for what is not served, as for trigrams.
+        // A class is named for what is not served, as for trigrams.
         KeyPart::Expression { .. } => key.class.as_ref().is_none_or(|class| class.starts_with("jsonb") || class == "array_ops"),
     };
     form.method.is_ordered() || form.method == IndexMethod::Gin && form.keys.iter().any(is_searched)
@@ -323,7 +323,11 @@ fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexF
     Ok(IndexForm {
         keys,
         included,
-        predicate: create.predicate.as_ref().map(|predicate| builder.without_own_name(predicate).to_string()),
+        predicate: create
+            .predicate
+            .as_ref()
+            .map(|predicate| condition_text(&builder.cell, &builder.def, Clause::IndexPredicate, predicate))
+            .transpose()?,
         nulls_not_distinct: create.unique && create.nulls_distinct == Some(false),
         method: known,
         constraint: false,
@@ -344,11 +348,14 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
     let (part, ty) = match plain(expr) {
         Some(ident) => {
             let found = column_named(ident, &builder.def)?;
-            (KeyPart::Column(found.id), Some(found.ty))
+            (KeyPart::Column(found.id), found.ty)
         }
         None if !stands_alone(expr) => return Err(SqlError::syntax(format!("syntax error at or near \"{expr}\""))),
-        // Its type is found out with the whole definition.
-        None => (KeyPart::Expression { sql: unwrapped(&builder.without_own_name(expr)).to_string(), ty: SqlType::Text }, None),
+        None => {
+            let key = IndexKey::new(key_part(&builder.cell, &builder.def, Clause::IndexExpression, expr)?);
+            let ty = type_of(&builder.def, &key);
+            (key.part, ty)
+        }
     };
     if let Some(name) = &collation {
         check_collation(name, ty)?;
@@ -358,34 +365,34 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
     let mut key = IndexKey { part, descending, nulls_first: options.nulls_first.unwrap_or(descending), class: None, collation };
     key.collation = key.collation.filter(|name| name != "default");
     let oid = method_oid(method);
-    match (class, ty) {
-        (Some(given), ty) => {
+    match class {
+        Some(given) => {
             let is_there = |class: &OperatorClass| class.extension().is_none_or(|name| builder.resolver.catalog.extension(name).is_some());
-            let named = class_named(oid, &given, ty.unwrap_or(SqlType::Text)).filter(|(class, _)| is_there(class));
+            let named = class_named(oid, &given, ty).filter(|(class, _)| is_there(class));
             let Some((_, accepts)) = named else {
                 return Err(SqlError::new(
                     "42704",
                     format!("operator class \"{given}\" does not exist for access method \"{method_name}\""),
                 ));
             };
-            if let Some(ty) = ty.filter(|_| !accepts) {
+            if !accepts {
                 return Err(SqlError::new("42804", format!("operator class \"{given}\" does not accept data type {}", ty.name())));
             }
-            let own = default_class(oid, ty.unwrap_or(SqlType::Text)).map(|class| class.name.as_str());
+            let own = default_class(oid, ty).map(|class| class.name.as_str());
             key.class = Some(given).filter(|given| own != Some(given));
         }
-        (None, Some(ty)) if !has_class(method, ty, builder.resolver.catalog) => return Err(no_class(&ty.name(), method_name)),
-        (None, _) => {}
+        None if !has_class(method, ty, builder.resolver.catalog) => return Err(no_class(&ty.name(), method_name)),
+        None => {}
     }
     Ok(key)
 }
 
 /// 42804 where there is nothing to collate.
-fn check_collation(name: &str, ty: Option<SqlType>) -> Result<(), SqlError> {
-    if let Some(ty) = ty.filter(|ty| !matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_))) {
+fn check_collation(name: &str, ty: SqlType) -> Result<(), SqlError> {
+    if !matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)) {
         return Err(SqlError::new("42804", format!("collations are not supported by type {}", ty.name())));
     }
-    collations::check_name(name)
+    quire_binder::check_collation(name)
 }
 
 /// The column that an expression is, with parentheses or without.
@@ -399,13 +406,8 @@ fn plain(expr: &Expr) -> Option<&Ident> {
 
 /// Whether an expression needs no parentheses in an index: a call.
 fn stands_alone(expr: &Expr) -> bool {
-    matches!(expr, Expr::Nested(_) | Expr::Cast { kind: CastKind::Cast, .. }) || is_call(expr)
-}
-
-/// An expression without the parentheses that an index asks for.
-fn unwrapped(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Nested(inner) => unwrapped(inner),
-        other => other,
-    }
+    matches!(
+        expr,
+        Expr::Nested(_) | Expr::Cast { kind: CastKind::Cast, .. } | Expr::Function(_) | Expr::Extract { .. } | Expr::Substring { .. }
+    ) || matches!(expr, Expr::Trim { .. } | Expr::Position { .. } | Expr::Overlay { .. } | Expr::Ceil { .. } | Expr::Floor { .. })
 }

@@ -4,11 +4,11 @@ use datafusion::sql::sqlparser::ast::{self, ColumnOption, CreateTable};
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
 
 use crate::SqlError;
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::partitions::{check_parent, check_permanence};
 use crate::ddl::table_builder::TableBuilder;
 use crate::names::inherited::kind_in;
 use crate::syntax::tokens_ddl::UNTYPED;
-use crate::syntax::type_names::{domain_of, sql_type};
 
 impl TableBuilder<'_> {
     /// What a new table has from those that PARTITION OF and INHERITS name.
@@ -45,7 +45,8 @@ impl TableBuilder<'_> {
         }
         let (id, inherited) = (own.id, own.clone());
         if column.data_type != UNTYPED {
-            let said = ColumnDef { domain: domain_of(&column.data_type), ..ColumnDef::new(id, name, sql_type(&column.data_type)?) };
+            let mut said = inherited.clone();
+            ColumnType::named(&column.data_type, self.resolver)?.give_to(&mut said);
             check_same_type(&said, &inherited)?;
             self.notices.push(format!("merging column \"{name}\" with inherited definition"));
         }

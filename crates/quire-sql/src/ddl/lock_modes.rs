@@ -9,11 +9,11 @@ use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, ColumnOption, CreateIndex, CreateTable, Ident, ObjectName,
     ObjectType, Statement, TableConstraint,
 };
+use quire_binder::{Columns, Privilege};
 use quire_types::LockMode::{AccessExclusive, AccessShare, Exclusive, RowShare, ShareRowExclusive, ShareUpdateExclusive};
 use quire_types::{ColumnId, ConstraintKind, LockMode, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 
 use crate::names::materialized_views::query_of;
-use crate::names::required_rights::{Columns, Want, of_query, selected};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::table_locks::add_relation;
 use crate::syntax::alter_table::{FurtherAction, PlaceChange};
@@ -31,7 +31,7 @@ pub(super) struct DefinitionLocks {
     /// The tables at the other end of foreign keys. Writers may lock these before `tables` or after.
     pub(super) linked: Vec<(TableId, LockMode)>,
     /// A role without these rights takes no lock, and so holds up nobody before the statement refuses it.
-    pub(super) wants: Vec<Want>,
+    pub(super) wants: Vec<Privilege>,
     /// The statement says CONCURRENTLY and needs a mode that excludes writers: they must not queue behind its request for long.
     pub(super) yields: bool,
 }
@@ -56,11 +56,8 @@ pub(super) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> De
         Statement::CreateTable(create) => found.create_table(create),
         Statement::AlterTable(alter) => found.alter_table(alter, &[]),
         Statement::CreateIndex(create) => found.create_index(create),
-        Statement::CreateView(create) if !create.materialized => {
-            if create.or_replace {
-                found.owned(&create.name, AccessExclusive, Below::Nothing);
-            }
-            found.read(selected(&of_query(&create.query, resolver)));
+        Statement::CreateView(create) if !create.materialized && create.or_replace => {
+            found.owned(&create.name, AccessExclusive, Below::Nothing)
         }
         Statement::Drop { object_type: ObjectType::Table | ObjectType::View | ObjectType::MaterializedView, names, cascade, .. } => {
             names.iter().for_each(|name| found.drop_relation(name, *cascade));
@@ -178,7 +175,7 @@ impl Collector<'_> {
             Some(Relation::View(view)) => view.id,
             Some(Relation::Sequence(_)) | None => return,
         };
-        self.locks.wants.push(Want::whole(RightsTarget::Relation(id), right));
+        self.locks.wants.push(Privilege::whole(RightsTarget::Relation(id), right));
         self.add(id, mode, below);
     }
 
@@ -189,7 +186,7 @@ impl Collector<'_> {
     /// Keeps out `nextval` and `setval`: a change of the sequence's position would fail the statement's commit.
     fn alter_sequence(&mut self, name: &ObjectName) {
         if let Some(Relation::Sequence(sequence)) = self.relation(name) {
-            self.locks.wants.push(Want::whole(RightsTarget::Relation(sequence.id), Rights::OWNERSHIP));
+            self.locks.wants.push(Privilege::whole(RightsTarget::Relation(sequence.id), Rights::OWNERSHIP));
             self.locks.tables.push((sequence.id, ShareRowExclusive));
         }
     }
@@ -207,7 +204,12 @@ impl Collector<'_> {
     /// Locks the table that a new foreign key references.
     fn reference(&mut self, name: &ObjectName) {
         let Some(table) = self.table(name) else { return };
-        self.locks.wants.push(Want::Right { on: RightsTarget::Relation(table.id), any_of: Rights::REFERENCES, columns: Columns::Any });
+        self.locks.wants.push(Privilege {
+            role: None,
+            on: RightsTarget::Relation(table.id),
+            any_of: Rights::REFERENCES,
+            columns: Columns::Any,
+        });
         self.link(table.id);
     }
 

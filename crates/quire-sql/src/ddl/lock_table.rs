@@ -1,15 +1,15 @@
 //! LOCK TABLE.
 
 use datafusion::sql::sqlparser::ast::{Lock, LockTableMode};
+use quire_binder::Privilege;
+use quire_binder::names::role_within;
 use quire_client::IfLocked;
 use quire_types::{Catalog, LockMode, Need, Rights, RightsTarget, RoleId, TableId, ViewDef};
 
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
-use crate::names::required_rights::Want;
 use crate::names::resolver::Relation;
-use crate::names::updatable_views::role_within;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::table_locks::add_relation;
 use crate::syntax::identifiers::split;
@@ -24,7 +24,7 @@ impl StatementContext {
             transaction.check_writable("LOCK TABLE")?;
         }
         let named = self.named_for_lock(lock, transaction)?;
-        let wants: Vec<Want> = named.iter().map(|id| Want::whole(RightsTarget::Relation(*id), rights_for(mode))).collect();
+        let wants: Vec<Privilege> = named.iter().map(|id| Privilege::whole(RightsTarget::Relation(*id), rights_for(mode))).collect();
         self.allow(&wants, transaction).await?;
         let (scope, user, mut tables) = (transaction.scope(), self.cell.identity()?.current, vec![]);
         for (id, target) in named.into_iter().zip(&lock.tables) {

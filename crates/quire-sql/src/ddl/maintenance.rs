@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use quire_binder::Privilege;
 use quire_client::IfLocked;
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
 use crate::ddl::lock_waits::{missing, release};
 use crate::dml::response::Response;
-use crate::names::required_rights::Want;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, missing_relation, split};
@@ -142,7 +142,7 @@ impl StatementContext {
     }
 
     fn owns(&self, target: RightsTarget) -> bool {
-        self.allows(&[Want::whole(target, Rights::OWNERSHIP)]).is_ok()
+        self.allows(&[Privilege::whole(target, Rights::OWNERSHIP)]).is_ok()
     }
 }
 

@@ -1,26 +1,47 @@
 //! CREATE, REFRESH and DROP MATERIALIZED VIEW.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{CreateView, ObjectName, Statement};
-use quire_types::{CatalogChange, ConstraintKind, TableId, ViewDef, ViewOptions};
+use datafusion::sql::sqlparser::ast::{CreateView, ObjectName};
+use quire_binder::tree::Statement;
+use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, RoleId, TableId, ViewDef, ViewOptions};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids;
-use crate::ddl::relations::{is_temporary, query_with_names};
+use crate::ddl::relations::{NewView, is_temporary};
 use crate::dml::response::Response;
-use crate::names::columns::planner_table;
+use crate::names::dependencies;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
-use crate::names::{dependencies, view_references};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
+use crate::syntax::create_table_as;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::pg_statement::Refresh;
-use crate::syntax::{create_table_as, queries};
 use crate::table::permits::Purpose;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
+
+/// Makes another role the current one until it is dropped. The functions of a view's owner must not get the rights of whoever refreshes it.
+struct ActingAs {
+    cell: Arc<ScopeCell>,
+    before: Option<RoleId>,
+}
+
+impl ActingAs {
+    fn begin(cell: Arc<ScopeCell>, role: RoleId) -> ActingAs {
+        let before = cell.acting.lock().replace(role);
+        ActingAs { cell, before }
+    }
+}
+
+impl Drop for ActingAs {
+    fn drop(&mut self) {
+        *self.cell.acting.lock() = self.before;
+    }
+}
 
 impl StatementContext {
     pub(crate) async fn create_materialized_view(
@@ -39,17 +60,16 @@ impl StatementContext {
             }
             return Err(SqlError::new("42P07", format!("relation \"{name}\" already exists")));
         }
-        let filling = Statement::Query(create.query.clone());
-        let kept = Statement::Query(create_table_as::whole_query(*create.query));
-        let options = ViewOptions { unpopulated: kept != filling, ..ViewOptions::default() };
-        let reads = view_references::reads(&kept, transaction.catalog());
+        let kept = create_table_as::whole_query((*create.query).clone());
+        let options = ViewOptions { unpopulated: kept != create.query, ..ViewOptions::default() };
+        let NewView { sql, reads, .. } = self.new_view(&kept, &create.columns, "materialized views").await?;
         if schema == TEMP_SCHEMA || reads.iter().any(|read| is_temporary(read, transaction.catalog())) {
             return Err(SqlError::new("0A000", "materialized views must not use temporary tables or views"));
         }
         let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-        let (table, rows) = self.table_of_query(filling, &names, schema, name, WHAT, transaction).await?;
+        let (table, rows) = self.table_of_query(&create.query, &names, schema, name, WHAT, transaction).await?;
         let columns: Vec<_> = table.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-        let sql = query_with_names(&kept, &columns);
+
         let view = ViewDef { id: TableId(oids::new_oid()), schema, name: ViewDef::name_of_query(table.id), sql, columns, reads, options };
         transaction.change(WHAT, CatalogChange::CreateView { view, replace: false })?;
         Ok(Response::Complete(format!("SELECT {rows}")))
@@ -73,13 +93,18 @@ impl StatementContext {
             return Err(SqlError::new("55000", format!("cannot refresh materialized view \"{schema}.{}\" concurrently", table.name))
                 .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
         }
-        self.require_refresh(table.id, transaction)?;
+        self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+        let owner = transaction.catalog().owner_of(RightsTarget::Relation(table.id));
+        let _as_owner = (owner != self.cell.identity()?.current).then(|| ActingAs::begin(self.cell.clone(), owner));
+        self.fetch_rights(transaction).await?;
+        let view =
+            query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
+        let bound = self.bind_with(&self.parameters, &mut |binder| Ok(Statement::Query(Box::new(binder.view_query(&view)?))))?;
+        self.admit_also(&bound.findings, transaction).await?;
         let permit = self.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
         transaction.truncate(WHAT, permit)?;
         if asked.has_data {
-            let view = queries::table(planner_table(&schema, &ViewDef::name_of_query(table.id)), None);
-            let query =
-                query::plan(&self.context, Statement::Query(queries::select(vec![queries::all_columns()], vec![view], None))).await?;
+            let query = query::plan(&self.context, &self.cell, bound.into_query()?).await?;
             let order = (0..table.columns.len()).collect();
             self.insert_query(&table, order, query, WHAT, transaction).await?;
         }

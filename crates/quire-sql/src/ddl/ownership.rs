@@ -8,6 +8,7 @@ use quire_types::{AccessChange, Catalog, FIRST_ROLE, Rights, RightsTarget, RoleI
 use crate::SqlError;
 use crate::ddl::roles::{change, denied};
 use crate::dml::response::Response;
+use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
@@ -170,12 +171,13 @@ impl StatementContext {
             ObjectName::from(vec![Ident::with_quote('"', schema), Ident::with_quote('"', name)])
         };
         let (mut tables, mut views, mut sequences, mut schemas, mut types) = (vec![], vec![], vec![], vec![], vec![]);
-        let mut functions = BTreeSet::new();
+        let (mut functions, mut materialized) = (BTreeSet::new(), vec![]);
         for target in owned {
             match target {
                 RightsTarget::Relation(id) => {
-                    tables.extend(catalog.tables.get(&id).map(|table| name(table.schema, &table.name)));
-                    views.extend(catalog.views.get(&id).map(|view| name(view.schema, &view.name)));
+                    let list = if query_of(&catalog, id).is_some() { &mut materialized } else { &mut tables };
+                    list.extend(catalog.tables.get(&id).map(|table| name(table.schema, &table.name)));
+                    views.extend(catalog.views.get(&id).filter(|view| view.rows_in().is_none()).map(|view| name(view.schema, &view.name)));
                     let alone = catalog.sequences.get(&id).filter(|sequence| sequence.owner.is_none());
                     sequences.extend(alone.map(|sequence| name(sequence.schema, &sequence.name)));
                 }
@@ -189,6 +191,7 @@ impl StatementContext {
         }
         // What reads others goes first; with CASCADE it may be gone by then.
         self.drop_views(&views, true, cascade, transaction)?;
+        self.drop_materialized_views(&materialized, true, cascade, transaction)?;
         self.drop_tables(&tables, true, cascade, transaction)?;
         self.drop_sequences(&sequences, true, cascade, transaction)?;
         self.drop_functions(&functions, cascade, transaction).await?;

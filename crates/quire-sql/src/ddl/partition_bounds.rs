@@ -2,27 +2,33 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::Field;
 use datafusion::sql::sqlparser::ast::{Expr, ForValues, Function, FunctionArg, FunctionArgExpr, FunctionArguments, PartitionBoundValue};
+use quire_binder::tree::CastContext;
+use quire_binder::{Binder, Clause, Options, Type};
 use quire_segment::missing_datum;
 use quire_types::{
     Catalog, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd,
     TableDef, TableId,
 };
 
-use crate::ddl::altered_definition::mentions;
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::ddl::expressions::key_part;
 use crate::ddl::table_builder::TableBuilder;
+use crate::lower::Lowering;
+use crate::lower::definitions::columns_read;
+use crate::lower::environment::SessionEnvironment;
 use crate::pg_catalog::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::fold;
 use crate::table::partitions::{Partitions, can_be_part, part_type};
-use crate::{SqlError, values};
+use crate::transaction::scope::ScopeCell;
 
 /// Parts of a key, as in Postgres.
 const KEY_PARTS_MAX: usize = 32;
 
 impl TableBuilder<'_> {
-    /// PARTITION BY, which the parser has as a call. The types of expressions are found out with the whole definition.
+    /// PARTITION BY, which the parser has as a call.
     pub(crate) fn partitioned_by(&mut self, said: &Expr) -> Result<(), SqlError> {
         let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = said else {
             return Err(SqlError::syntax(format!("syntax error at or near \"{said}\"")));
@@ -62,7 +68,7 @@ impl TableBuilder<'_> {
                 Ok(KeyPart::Column(found.ok_or_else(missing)?.id))
             }
             Expr::Nested(inner) => self.key_part(inner),
-            expr => Ok(KeyPart::Expression { sql: self.without_own_name(expr).to_string(), ty: quire_types::SqlType::Text }),
+            expr => key_part(&self.cell, &self.def, Clause::PartitionKey, expr),
         }
     }
 }
@@ -236,18 +242,15 @@ impl StatementContext {
             KeyPart::Expression { .. } => None,
         };
         let column = column.unwrap_or_else(|| ColumnDef::new(ColumnId(0), "expression", part_type(table, &key.part)));
-        let value = self.without_columns(&expr.to_string(), 1)?;
-        let field = Field::new(&column.name, value.data_type().clone(), true);
-        let value = values::coerce(value, &field, &column, &table.name, &self.statement_home()).map_err(|error| {
-            let error = SqlError::from(error);
-            match error.code {
-                "42804" => {
-                    let message = format!("specified value cannot be cast to type {} for column \"{}\"", column.ty.name(), column.name);
-                    SqlError::new("42804", message)
-                }
-                _ => error,
-            }
-        })?;
+        let env = SessionEnvironment::new(&self.cell);
+        let (mut binder, ty) = (Binder::new(&env, Options::default(), vec![]), Type::of_column(&column, &env.catalog));
+        let value = binder.expr_in(expr, Clause::PartitionBound)?;
+        let refusal =
+            value.at.error("42804", format!("specified value cannot be cast to type {} for column \"{}\"", binder.shown(ty), column.name));
+        let value = binder.coerce(value, ty, CastContext::Assignment)?.ok_or(refusal)?;
+        let value = Lowering::new(&self.context.state_ref().read(), &self.cell).evaluate(&value)?;
+        let value =
+            value.ok_or_else(|| SqlError::unsupported("a partition bound that is no constant"))?.to_array().map_err(datafusion_error)?;
         if value.is_empty() || value.is_null(0) {
             return Ok(None);
         }
@@ -256,12 +259,10 @@ impl StatementContext {
 }
 
 /// The columns that a table is partitioned by, those in expressions included.
-pub(crate) fn key_columns(table: &TableDef) -> Vec<ColumnId> {
-    let is_read = |column: &&ColumnDef| {
-        table.inheritance.key.iter().flat_map(|key| &key.parts).any(|part| match &part.part {
-            KeyPart::Column(id) => *id == column.id,
-            KeyPart::Expression { sql, .. } => mentions(sql, &column.name),
-        })
-    };
-    table.columns.iter().filter(is_read).map(|column| column.id).collect()
+pub(crate) fn key_columns(cell: &ScopeCell, table: &TableDef) -> Result<Vec<ColumnId>, SqlError> {
+    let parts = table.inheritance.key.iter().flat_map(|key| &key.parts).map(|part| match &part.part {
+        KeyPart::Column(id) => Ok(vec![*id]),
+        KeyPart::Expression { sql, .. } => columns_read(cell, table, sql),
+    });
+    Ok(parts.collect::<Result<Vec<_>, _>>()?.concat())
 }

@@ -5,23 +5,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ForValues, ObjectName, Statement};
+use datafusion::sql::sqlparser::ast::{ForValues, ObjectName};
 use futures::StreamExt;
+use quire_binder::tree::Column;
 use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::ddl::altered_definition::Alteration;
-use crate::ddl::altered_rows::rows_of;
 use crate::ddl::inherited_definitions::check_same_type;
+use crate::dml::own_queries::{select, stored_rows};
 use crate::dml::response::Response;
 use crate::names::inherited::{constraint_above, constraints_below, kind_in, referenced_with};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::not_a;
-use crate::syntax::queries;
 use crate::table::partitions::Partitions;
 use crate::transaction::state::Transaction;
 
@@ -85,8 +85,11 @@ impl StatementContext {
         self.cell.set(transaction.scope());
         for part in transaction.catalog().clone().with_rows(partition) {
             let places = self.places(&part, transaction.catalog())?;
-            let all = queries::select(vec![queries::all_columns()], vec![rows_of(transaction, &part, None)], None);
-            let planned = query::plan(&self.context, Statement::Query(all)).await?;
+            let all = self.compose(|binder| {
+                let rows = stored_rows(binder, &part);
+                Ok(select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None))
+            })?;
+            let planned = query::plan(&self.context, &self.cell, all).await?;
             let (_, mut rows) = query::start(&self.context, &planned).await?;
             while let Some(batch) = rows.next().await {
                 let batch = batch.map_err(datafusion_error)?;
@@ -176,7 +179,9 @@ impl StatementContext {
         if !part.inheritance.parents.contains(&table.id) || !part.is_partition() {
             return refused(format!("Index \"{own}\" is not an index on any partition of table \"{}\".", table.name));
         }
-        if kind_in(&table.constraints[above].kind, &table, &part).as_ref() != Some(&part.constraints[below].kind) {
+        self.share_spellings(&table, part.id, transaction)?;
+        let part = transaction.catalog().tables.get(&part.id).unwrap_or(&part);
+        if kind_in(&table.constraints[above].kind, &table, part).as_ref() != Some(&part.constraints[below].kind) {
             return refused("The index definitions do not match.".to_string());
         }
         Ok(Response::Complete("ALTER INDEX".into()))
@@ -298,6 +303,8 @@ impl StatementContext {
                 return Err(SqlError::new("42804", format!("column \"{}\" in child table must be marked NOT NULL", own.name)));
             }
         }
+        self.share_spellings(parent, child.id, transaction)?;
+        let child = &transaction.catalog().tables.get(&child.id).unwrap_or(child).clone();
         let below = constraints_below(parent, child);
         let missing: Vec<_> = parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()).map(|(one, _)| one).collect();
         if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
@@ -308,7 +315,7 @@ impl StatementContext {
         }
         let (path, catalog) = (self.search_path(), transaction.catalog().clone());
         let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let mut alteration = Alteration::new(child.clone(), &resolver);
+        let mut alteration = Alteration::new(child.clone(), &resolver, &self.cell);
         for constraint in missing {
             alteration.builder.inherit_constraint(parent, constraint)?;
         }

@@ -5,7 +5,6 @@ use crate::dml::response::Response;
 use crate::names::required_rights;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::pg_statement::PgStatement;
-use crate::syntax::routines::RoutineStatement;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -18,7 +17,6 @@ impl StatementContext {
         self.allow(&wants, transaction).await?;
         Box::pin(self.lock_for_pg(statement, transaction)).await?;
         match statement {
-            PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(self.call_procedure(call, transaction)).await,
             PgStatement::Trigger(trigger) => self.change_trigger(trigger, transaction),
             PgStatement::Routine(routine) => Box::pin(self.change_routine(routine, transaction)).await,
             PgStatement::Comment { on, text } => self.comment_on(on, text.as_deref(), transaction),

@@ -7,17 +7,18 @@ use datafusion::sql::sqlparser::ast::{
     AlterPolicy, AlterPolicyOperation, AlterTableOperation, CreatePolicy, CreatePolicyCommand, CreatePolicyType, DropPolicy, Expr, Ident,
     ObjectName, Owner, Statement,
 };
-use quire_types::{Catalog, ColumnId, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, RoleId, TableDef, TableId};
+use quire_binder::stored::Site;
+use quire_types::{Catalog, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, RoleId, TableDef, TableId};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::oids;
 use crate::dml::response::Response;
-use crate::names::{dependencies, view_references};
+use crate::lower::environment::SessionEnvironment;
+use crate::names::dependencies;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::RoleName;
 use crate::syntax::identifiers::fold;
-use crate::syntax::queries;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 /// Whether a statement changes who sees which rows.
@@ -42,7 +43,7 @@ pub(crate) fn changes_policies(statement: &Statement) -> bool {
 pub(crate) type PolicyOf = (TableId, String);
 
 impl StatementContext {
-    pub(crate) async fn create_policy(&mut self, create: CreatePolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) fn create_policy(&mut self, create: CreatePolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
         const WHAT: &str = "CREATE POLICY";
         let CreatePolicy { name, table_name, policy_type, command, to, using, with_check } = create;
         let table = self.table_with_policies(&table_name, transaction)?;
@@ -66,15 +67,15 @@ impl StatementContext {
             command,
             restrictive: policy_type == Some(CreatePolicyType::Restrictive),
             roles: self.policy_roles(to, transaction)?,
-            using: condition(using, &table, transaction.catalog())?,
-            check: condition(with_check, &table, transaction.catalog())?,
+            using: condition(using, &table, &self.cell)?,
+            check: condition(with_check, &table, &self.cell)?,
         };
         self.replace_policy(WHAT, &table, None, Some(policy), transaction)?;
-        self.try_policies(table.id, transaction).await?;
+
         Ok(Response::Complete(WHAT.into()))
     }
 
-    pub(crate) async fn alter_policy(&mut self, alter: AlterPolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) fn alter_policy(&mut self, alter: AlterPolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
         const WHAT: &str = "ALTER POLICY";
         let table = self.table_with_policies(&alter.table_name, transaction)?;
         let name = fold(&alter.name);
@@ -93,12 +94,12 @@ impl StatementContext {
                 if to.is_some() {
                     policy.roles = self.policy_roles(to, transaction)?;
                 }
-                policy.using = condition(using, &table, transaction.catalog())?.or(policy.using);
-                policy.check = condition(with_check, &table, transaction.catalog())?.or(policy.check);
+                policy.using = condition(using, &table, &self.cell)?.or(policy.using);
+                policy.check = condition(with_check, &table, &self.cell)?.or(policy.check);
             }
         }
         self.replace_policy(WHAT, &table, Some(&name), Some(policy), transaction)?;
-        self.try_policies(table.id, transaction).await?;
+
         Ok(Response::Complete(WHAT.into()))
     }
 
@@ -167,43 +168,6 @@ impl StatementContext {
         policies.sort_by(|a, b| a.name.cmp(&b.name));
         redefined(what, def, transaction)
     }
-
-    /// Policies must mean something before they are recorded.
-    async fn try_policies(&self, table: TableId, transaction: &Transaction) -> Result<(), SqlError> {
-        self.cell.set(transaction.scope());
-        match self.cell.meaningless_policy(table).await {
-            Some((_, error)) => Err(datafusion_error(error)),
-            None => Ok(()),
-        }
-    }
-
-    /// Policies that do not mean anything without a column.
-    pub(crate) async fn policies_using(
-        &self,
-        table: &TableDef,
-        column: ColumnId,
-        transaction: &Transaction,
-    ) -> Result<Vec<PolicyOf>, SqlError> {
-        let catalog = transaction.catalog();
-        let mut left: Vec<PolicyOf> = policies_reading(catalog, &BTreeSet::from([table.id]), true);
-        if left.is_empty() {
-            return Ok(left);
-        }
-        let mut without = table.clone();
-        without.columns.retain(|c| c.id != column);
-        without.constraints.clear();
-        without.clustering.clear();
-        let before = self.cell.get();
-        self.cell.set(transaction.scope_with(&without)?);
-        let mut using = vec![];
-        for (table, policy) in left.drain(..) {
-            if self.cell.try_policy(table, &policy).await.is_err() {
-                using.push((table, policy));
-            }
-        }
-        self.cell.set(before);
-        Ok(using)
-    }
 }
 
 impl Transaction {
@@ -237,10 +201,10 @@ pub(crate) fn described(catalog: &Catalog, path: &[String], (table, policy): &Po
     format!("policy {policy} on {}", dependencies::described(catalog, path, *table))
 }
 
-/// The policies that name one of the relations, be it their own table if that counts.
-pub(crate) fn policies_reading(catalog: &Catalog, relations: &BTreeSet<TableId>, with_own: bool) -> Vec<PolicyOf> {
+/// The policies of other tables that name one of the relations.
+pub(crate) fn policies_reading(catalog: &Catalog, relations: &BTreeSet<TableId>) -> Vec<PolicyOf> {
     let mut found = vec![];
-    for table in catalog.tables.values().filter(|table| with_own || !relations.contains(&table.id)) {
+    for table in catalog.tables.values().filter(|table| !relations.contains(&table.id)) {
         let reads = |policy: &&PolicyDef| policy.exprs().flat_map(|expr| &expr.reads).any(|read| relations.contains(&read.id));
         found.extend(table.row_security.policies.iter().filter(reads).map(|policy| (table.id, policy.name.clone())));
     }
@@ -252,7 +216,8 @@ fn shown(name: &ObjectName) -> String {
     name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect::<Vec<_>>().join(".")
 }
 
-fn redefined(what: &str, mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+/// Records a new version of a table that keeps its constraints.
+pub(super) fn redefined(what: &str, mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     def.version += 1;
     let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
     transaction.redefine(what, def, &ordinals)
@@ -268,12 +233,9 @@ fn free_name(name: &Ident, table: &TableDef) -> Result<String, SqlError> {
 }
 
 /// A condition with what its text names, the policy's own table first.
-fn condition(expr: Option<Expr>, table: &TableDef, catalog: &Catalog) -> Result<Option<PolicyExpr>, SqlError> {
+fn condition(expr: Option<Expr>, table: &TableDef, cell: &ScopeCell) -> Result<Option<PolicyExpr>, SqlError> {
     let Some(expr) = expr else { return Ok(None) };
-    let schema = catalog.schemas.get(&table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-    let name = ObjectName::from(vec![Ident::with_quote('"', schema), Ident::with_quote('"', &table.name)]);
-    let sql = expr.to_string();
-    let from = queries::table(name, Some(Ident::with_quote('"', &table.name)));
-    let query = Statement::Query(queries::select(vec![], vec![from], Some(expr)));
-    Ok(Some(PolicyExpr { sql, reads: view_references::reads(&query, catalog) }))
+    let env = SessionEnvironment::new(cell);
+    let (sql, reads) = Site::Policy(table, &[]).bind(&env, &expr)?.stored_with_reads(&env)?;
+    Ok(Some(PolicyExpr { sql, reads }))
 }

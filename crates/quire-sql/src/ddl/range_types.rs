@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOption};
+use quire_binder::{Type, builtins};
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_types::{
     ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, FunctionVolatility,
@@ -10,13 +11,14 @@ use quire_types::{
 };
 
 use crate::base::oids::new_oid;
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::user_types::check_type_name;
 use crate::names::functions::{makes_ranges, shown_type, without_length};
+use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::postgres::{builtin_functions, operator_classes};
+use crate::postgres::operator_classes;
 use crate::syntax::collations;
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::type_names::{domain_of, sql_type};
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
@@ -68,9 +70,10 @@ fn multirange_name(range: &str) -> String {
 }
 
 /// The type of the bounds. Its values must have an order that no catalog is needed for.
-fn element(said: &Said<'_>) -> Result<SqlType, SqlError> {
+fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError> {
     let subtype = said.subtype.ok_or_else(|| SqlError::syntax("type attribute \"subtype\" is required"))?;
-    let ty = without_length(sql_type(subtype)?);
+    let declared = ColumnType::named(subtype, resolver)?;
+    let ty = without_length(declared.ty);
     if matches!(ty, SqlType::Void | SqlType::Composite(TypeId::RECORD)) {
         return Err(SqlError::new("42804", format!("range subtype cannot be {}", ty.name())));
     }
@@ -80,7 +83,7 @@ fn element(said: &Said<'_>) -> Result<SqlType, SqlError> {
         let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
         return Err(SqlError::new("42704", message).with_hint(hint));
     }
-    if domain_of(subtype).is_some() || !values::may_bound_ranges(ty) {
+    if declared.domain.is_some() || !values::may_bound_ranges(ty) {
         return Err(SqlError::unsupported(format!("a range over type {subtype}")));
     }
     if let Some(class) = said.class {
@@ -110,7 +113,7 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         let said = Said::of(options)?;
-        let element = element(&said)?;
+        let element = element(&said, &self.resolver(transaction, &self.search_path()))?;
         let difference = said.difference.map(|name| self.difference(name, element, transaction)).transpose()?;
         let range = self.new_type(WHAT, name, TypeKind::Range(RangeDef { element, difference }), transaction)?;
         let (schema, multirange) = match said.multirange {
@@ -137,7 +140,6 @@ impl StatementContext {
 
     /// The oid of a function that says how far two values are apart. 42883.
     fn difference(&mut self, name: &ObjectName, element: SqlType, transaction: &Transaction) -> Result<u32, SqlError> {
-        const FLOAT8: i64 = 701;
         let path = self.search_path();
         let resolver = self.resolver(transaction, &path);
         let ty = FunctionType::Value(element, None);
@@ -151,13 +153,11 @@ impl StatementContext {
         if let Some(own) = own.first() {
             return returns_float(own.returns == FunctionType::Value(SqlType::Float8, None)).map(|()| own.id.0);
         }
-        let oid = i64::from(values::oid_of(element));
-        let Some((function, returns)) = builtin_functions::with_signature(&split(name)?.1, &[oid, oid]) else {
+        let Some(function) = builtins::function(&split(name)?.1, &[Type::of(element); 2]).filter(|function| function.oid != 0) else {
             let shown = shown_type(resolver.catalog, &path, ty);
             return Err(SqlError::new("42883", format!("function {}({shown}, {shown}) does not exist", fold_name(name))));
         };
-        returns_float(returns == FLOAT8)?;
-        u32::try_from(function).map_err(|_| SqlError::internal("the oid of a function is too great"))
+        returns_float(function.result == Type::FLOAT8).map(|()| function.oid)
     }
 
     /// What was made with a range goes with it.

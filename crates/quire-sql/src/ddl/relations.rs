@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    CascadeOption, CreateTable, CreateView, Ident, SchemaName, Statement, Truncate, TruncateIdentityOption,
+    self, CascadeOption, CreateTable, CreateView, Ident, SchemaName, Truncate, TruncateIdentityOption, ViewColumnDef,
 };
+use quire_binder::tree::Statement;
+use quire_binder::{Binder, Options, Type, deparse, stored};
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId,
     TypeId, ViewDef, ViewRead,
@@ -13,30 +15,33 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids;
-use crate::base::result::OutputColumn;
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::composite_types::check_column_type;
 use crate::ddl::{plain_table, table_builder, views};
+use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
+use crate::lower::definitions::if_meaningful;
+use crate::lower::environment::SessionEnvironment;
+use crate::lower::kernels::refuse_missing;
 use crate::names::inherited::referenced_with;
-use crate::names::view_references;
+use crate::names::required_rights;
+use crate::names::user_types::domain_default;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::RoleName;
 use crate::syntax::identifiers::{fold, split};
 use crate::table::permits::Purpose;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::check_references;
 
 const TABLE_AS: &str = "CREATE TABLE AS";
 
-/// The type of a query's column in a table that gets other values later: a computed numeric has the digits of its own values only.
-fn type_for_changes(column: &OutputColumn) -> SqlType {
-    let is_computed = |ty: SqlType| column.table_oid == 0 && matches!(ty, SqlType::Numeric { precision: 38, .. });
-    match column.ty.stored() {
-        ty if is_computed(ty) => SqlType::NUMERIC,
-        ty if ty.element().is_some_and(is_computed) => SqlType::NUMERIC.array(),
-        ty => ty,
-    }
+/// The bound query of a new view.
+pub(super) struct NewView {
+    pub(super) sql: String,
+    pub(super) reads: Vec<ViewRead>,
+    columns: Vec<(String, Type)>,
 }
 
 impl StatementContext {
@@ -67,18 +72,18 @@ impl StatementContext {
             return self.create_table_as(create, schema.id, name, transaction).await;
         }
         let resolver = self.resolver(transaction, &path);
-        let mut new = table_builder::create_table(&create, schema.id, name, &resolver)?;
+        let mut new = table_builder::create_table(&create, schema.id, name, &resolver, &self.cell)?;
         if let (Some(bound), Some(parent)) = (&create.for_values, new.def.inheritance.parents.first()) {
             let parent = transaction.catalog().tables.get(parent).ok_or_else(|| SqlError::internal("a new partition has no table"))?;
             new.def.inheritance.bound = Some(self.bound_of(parent, &new.def.name, bound, transaction.catalog())?);
         }
-        self.settle_partition_key(&mut new.def)?;
+
         self.check_partition_key(&new.def)?;
         for notice in std::mem::take(&mut new.notices) {
             self.notice("NOTICE", "00000", notice);
         }
         check_references(&new.def, transaction.catalog())?;
-        self.check_expressions(&new.def).await?;
+        self.check_computable(&new.def)?;
         if let Some(on_commit) = create.on_commit {
             transaction.on_commit(new.def.id, on_commit);
         }
@@ -98,21 +103,6 @@ impl StatementContext {
         Ok(Response::Complete("CREATE TABLE".into()))
     }
 
-    /// Defaults and CHECKs must mean something before they are recorded.
-    pub(crate) async fn check_expressions(&self, table: &TableDef) -> Result<(), SqlError> {
-        self.compile_checks(table)?;
-        self.check_stored(table)?;
-        for column in &table.columns {
-            // What takes a value from a sequence, say, is not tried out.
-            if let Some(default) = &column.default
-                && !self.is_volatile(default)?
-            {
-                self.default_values(table, column, 1).await.map_err(|e| default_mismatch(e, column))?;
-            }
-        }
-        Ok(())
-    }
-
     async fn create_table_as(
         &mut self,
         create: CreateTable,
@@ -122,7 +112,7 @@ impl StatementContext {
     ) -> Result<Response, SqlError> {
         let Some(source) = create.query else { return Err(SqlError::internal("CREATE TABLE AS without a query")) };
         let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-        let (table, rows) = self.table_of_query(Statement::Query(source), &names, schema, name, TABLE_AS, transaction).await?;
+        let (table, rows) = self.table_of_query(&source, &names, schema, name, TABLE_AS, transaction).await?;
         if let Some(on_commit) = create.on_commit {
             transaction.on_commit(table.id, on_commit);
         }
@@ -132,23 +122,33 @@ impl StatementContext {
     /// A new table of a query's columns, with its rows, and how many they are.
     pub(crate) async fn table_of_query(
         &mut self,
-        source: Statement,
+        source: &ast::Query,
         names: &[String],
         schema: SchemaId,
         name: String,
         what: &str,
         transaction: &mut Transaction,
     ) -> Result<(Arc<TableDef>, u64), SqlError> {
-        let query = query::plan(&self.context, source).await?;
+        self.fetch_rights(transaction).await?;
+        let bound = self.bind_query(source)?;
+        if changes_rows(&bound.statement) {
+            return Err(SqlError::unsupported(format!("{what} with a WITH query that changes rows")));
+        }
+        self.admit_also(&bound.findings, transaction).await?;
+        let query = bound.into_query()?;
         if names.len() > query.columns.len() {
             return Err(SqlError::syntax("too many column names were specified"));
         }
         let mut columns = Vec::with_capacity(query.columns.len());
         for (i, column) in query.columns.iter().enumerate() {
             let name = names.get(i).unwrap_or(&column.name).clone();
-            let ty = if what == TABLE_AS { type_for_changes(column) } else { column.ty.stored() };
-            columns.push(ColumnDef { digits: column.digits, ..ColumnDef::new(ColumnId(i as u32 + 1), name, ty) });
+            let declared = ColumnType::of(column.ty, transaction.catalog())?;
+            let default = declared.domain.and_then(|id| domain_default(&transaction.catalog().types, id));
+            let mut def = ColumnDef { default, ..ColumnDef::new(ColumnId(i as u32 + 1), name, declared.ty) };
+            declared.give_to(&mut def);
+            columns.push(def);
         }
+        let query = query::plan(&self.context, &self.cell, query).await?;
         let def = plain_table::plain_table(schema, name, columns)?;
         let id = def.id;
         transaction.change(what, CatalogChange::CreateTable(def))?;
@@ -159,12 +159,37 @@ impl StatementContext {
         Ok((table, rows))
     }
 
+    /// Binds the query of a new view, and locks the relations that it reads. `kind` is `views` or `materialized views`.
+    pub(super) async fn new_view(&self, written: &ast::Query, given: &[ViewColumnDef], kind: &str) -> Result<NewView, SqlError> {
+        let (view, findings) = {
+            let env = SessionEnvironment::new(&self.cell);
+            let mut binder = Binder::new(&env, Options::default(), vec![]);
+            let statement = binder.statement(&ast::Statement::Query(Box::new(written.clone())))?;
+            let (Statement::Query(query), false) = (&statement, changes_rows(&statement)) else {
+                return Err(SqlError::new("0A000", format!("{kind} must not contain data-modifying statements in WITH")));
+            };
+            refuse_missing(query, &self.cell.catalog())?;
+            let names: Vec<String> = given
+                .iter()
+                .map(|column| fold(&column.name))
+                .chain(query.columns.iter().skip(given.len()).map(|column| column.name.clone()))
+                .collect();
+            let (sql, reads) = deparse::stored_view(&env, query, &names, &[])?;
+            (
+                NewView { sql, reads, columns: names.into_iter().zip(query.columns.iter().map(|column| column.ty)).collect() },
+                binder.finish(),
+            )
+        };
+        self.lock_used_tables(&findings.privileges).await.map(|()| view)
+    }
+
     pub(crate) async fn create_view(&mut self, create: CreateView, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let path = self.search_path();
         let (schema, name) = split(&create.name)?;
-        let statement = Statement::Query(create.query.clone());
-        let reads = view_references::reads(&statement, transaction.catalog());
+        let NewView { sql, reads, columns: results } = self.new_view(&create.query, &create.columns, "views").await?;
         let is_over_temporary = reads.iter().any(|read| is_temporary(read, transaction.catalog()));
+        let needed = required_rights::creation(&create.name, create.temporary || is_over_temporary, &self.resolver(transaction, &path));
+        needed.into_iter().try_for_each(|needed| self.require(needed.on, needed.any_of, transaction))?;
         let schema = match schema.as_deref() {
             Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid),
             None if create.temporary || is_over_temporary => {
@@ -185,31 +210,31 @@ impl StatementContext {
         }
         check_row_type(catalog, schema.id, &name)?;
         let options = views::created_with(&create.options)?;
-        let planned = query::plan(&self.context, statement.clone()).await?;
-        if create.columns.len() > planned.columns.len() {
+
+        if create.columns.len() > results.len() {
             return Err(SqlError::syntax("CREATE VIEW specifies more column names than columns"));
         }
         let mut columns = vec![];
-        for (i, column) in planned.columns.iter().enumerate() {
-            let name = create.columns.get(i).map_or_else(|| column.name.clone(), |c| fold(&c.name));
+        for (name, ty) in results {
+            let ty = ColumnType::of(ty, catalog)?.ty;
             if columns.iter().any(|(n, _)| *n == name) {
                 return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
             }
-            if column.ty.stored() == SqlType::Composite(TypeId::RECORD) {
-                check_column_type(&name, column.ty.stored())?;
+            if ty == SqlType::Composite(TypeId::RECORD) {
+                check_column_type(&name, ty)?;
             }
-            columns.push((name, column.ty.stored()));
+            columns.push((name, ty));
         }
         if let Some(old) = &existing {
-            check_replacement(old, &columns)?;
+            check_replacement(&self.cell, old, &mut columns)?;
             if columns.len() > old.columns.len() {
                 views::note_columns(old, transaction)?;
             }
         }
-        let sql = query_with_names(&statement, &columns);
+
         let id = existing.map_or_else(|| TableId(oids::new_oid()), |v| v.id);
         let view = ViewDef { id, schema: schema.id, name, sql, columns, reads, options };
-        views::check_options(&view, transaction.catalog())?;
+        views::check_options(&view, &self.cell)?;
         transaction.change("CREATE VIEW", CatalogChange::CreateView { view, replace: create.or_replace })?;
         Ok(Response::Complete("CREATE VIEW".into()))
     }
@@ -327,12 +352,6 @@ pub(crate) fn is_temporary(read: &ViewRead, catalog: &Catalog) -> bool {
     of_table || catalog.views.get(&read.id).is_some_and(|view| view.schema == TEMP_SCHEMA)
 }
 
-/// A view's query as it is kept. The names of its columns are fixed from then on, as Postgres fixes them.
-pub(crate) fn query_with_names(query: &Statement, columns: &[(String, SqlType)]) -> String {
-    let list: Vec<String> = columns.iter().map(|(name, _)| format!("\"{}\"", name.replace('"', "\"\""))).collect();
-    format!("SELECT * FROM ({query}) AS _view ({})", list.join(", "))
-}
-
 /// 42P06, 42939.
 fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
     if name.starts_with("pg_") {
@@ -345,25 +364,17 @@ fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
     }
 }
 
-/// 42804, in the words for a DEFAULT.
-fn default_mismatch(mut error: SqlError, column: &quire_types::ColumnDef) -> SqlError {
-    if error.code != "42804" {
-        return error;
-    }
-    let message = error.message.replace("but expression is of type", "but default expression is of type");
-    let named = format!("column \"{}\"", column.name);
-    if message.contains(&named) {
-        error.message = message;
-    }
-    error
-}
-
 /// CREATE OR REPLACE VIEW may add columns at the end, and change nothing of those that are there.
-fn check_replacement(old: &ViewDef, new: &[(String, SqlType)]) -> Result<(), SqlError> {
+/// An earlier release may have stored another type than the old query has now: such a column keeps the stored one.
+fn check_replacement(cell: &ScopeCell, old: &ViewDef, new: &mut [(String, SqlType)]) -> Result<(), SqlError> {
     if new.len() < old.columns.len() {
         return Err(SqlError::new("42P16", "cannot drop columns from view"));
     }
-    for ((old_name, old_type), (new_name, new_type)) in old.columns.iter().zip(new) {
+    let bound = if_meaningful(stored::view(&SessionEnvironment::new(cell), old))?.map(|(query, _)| query.columns).unwrap_or_default();
+    for (at, ((old_name, old_type), (new_name, new_type))) in old.columns.iter().zip(new).enumerate() {
+        if bound.get(at).and_then(|column| column.ty.sql_type(&cell.catalog())) == Some(*new_type) {
+            *new_type = *old_type;
+        }
         if old_name != new_name {
             return Err(SqlError::new("42P16", format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""))
                 .with_hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));

@@ -162,6 +162,10 @@ impl StatementContext {
                     .with_hint(format!("You can drop {what} instead.")));
             }
         }
+        let what = match sequences.as_slice() {
+            [one] => format!("sequence {}", one.name),
+            _ => "desired object(s)".to_string(),
+        };
         if !cascade && !users.is_empty() {
             let lines: Vec<String> = users
                 .iter()
@@ -169,13 +173,11 @@ impl StatementContext {
                     format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
                 })
                 .collect();
-            let what = match sequences.as_slice() {
-                [one] => format!("sequence {}", one.name),
-                _ => "desired object(s)".to_string(),
-            };
+
             return Err(depended_on(&what, &lines));
         }
-        let dropped = drop_defaults(&ids, &BTreeSet::new(), transaction)?;
+        let dropped =
+            [drop_defaults(&ids, &BTreeSet::new(), transaction)?, self.drop_dependent_views(&ids, &what, cascade, transaction)?].concat();
         for sequence in sequences {
             transaction.change("DROP SEQUENCE", CatalogChange::DropSequence(sequence.id))?;
         }
@@ -204,7 +206,7 @@ impl StatementContext {
                 .collect();
             return Err(depended_on(what, &lines));
         }
-        drop_defaults(&ids, &gone, transaction)
+        Ok([drop_defaults(&ids, &gone, transaction)?, self.drop_dependent_views(&ids, what, cascade, transaction)?].concat())
     }
 
     /// Drops the sequences that these tables, or a column of one, own.

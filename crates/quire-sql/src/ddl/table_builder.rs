@@ -1,34 +1,34 @@
 //! A table's definition under construction: CREATE TABLE begins with an empty one, ALTER TABLE with the table's.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
     self, ColumnOption, CreateTable, Expr, GeneratedAs, GeneratedExpressionMode, IndexColumn, NullsDistinctOption, TableConstraint,
 };
+use quire_binder::{Clause, Type};
 use quire_types::{
-    ColumnDef, ColumnId, CommentTarget, ConstraintDef, ConstraintKind, Deferrable, Generated, IndexForm, ReferentialAction, SchemaId,
-    SequenceDef, SqlType, TableDef, TableId,
+    CatalogChange, ColumnDef, ColumnId, CommentTarget, ConstraintDef, ConstraintKind, Deferrable, Generated, IndexForm, ReferentialAction,
+    SchemaId, SequenceDef, SqlType, TableDef, TableId,
 };
-use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
+use crate::ddl::column_types::ColumnType;
 use crate::ddl::composite_types::{check_column_type, check_unique_keys};
+use crate::ddl::expressions::{condition_text, default_text, generated_text};
 use crate::ddl::partition_bounds::check_keys;
 use crate::ddl::plain_table::{COLUMNS_MAX, duplicate_column};
+use crate::lower::definitions::{columns_read, index_column_names};
 use crate::names::resolver::Resolver;
-use crate::names::sequence_defaults::{resolve_defaults, sequence_default};
+use crate::names::sequence_defaults::sequence_default;
 use crate::names::user_types::domain_default;
 use crate::syntax::collations;
 use crate::syntax::identifiers::{fold, relation_exists, split};
-use crate::syntax::index_names::form_columns;
-use crate::syntax::mentioned_columns::mentioned_columns;
 use crate::syntax::sequence_options::{SequenceOptions, serial_type};
 use crate::syntax::storage_clauses::key_and_included;
-use crate::syntax::type_names::{domain_of, is_array_of_domain, second_digits, sql_type};
 use crate::syntax::{tokens_like, tokens_sequence};
+use crate::transaction::scope::ScopeCell;
 
 /// Bytes of a name that is made here, as in Postgres.
 const NAME_BYTES_MAX: usize = 63;
@@ -44,8 +44,14 @@ pub(crate) struct NewTable {
 }
 
 /// CREATE TABLE (name, columns, constraints); not CREATE TABLE AS.
-pub(crate) fn create_table(create: &CreateTable, schema: SchemaId, name: String, resolver: &Resolver<'_>) -> Result<NewTable, SqlError> {
-    let mut builder = TableBuilder::new(schema, name, resolver);
+pub(crate) fn create_table(
+    create: &CreateTable,
+    schema: SchemaId,
+    name: String,
+    resolver: &Resolver<'_>,
+    cell: &Arc<ScopeCell>,
+) -> Result<NewTable, SqlError> {
+    let mut builder = TableBuilder::new(schema, name, resolver, cell);
     builder.below(create)?;
     for column in &create.columns {
         match tokens_like::source_of(column) {
@@ -66,6 +72,13 @@ pub(crate) fn create_table(create: &CreateTable, schema: SchemaId, name: String,
 pub(crate) struct TableBuilder<'a> {
     pub(crate) resolver: &'a Resolver<'a>,
     pub(crate) def: TableDef,
+    pub(super) cell: Arc<ScopeCell>,
+    /// The defaults of a new table. They may name its sequences, so they are bound last.
+    defaults: Vec<(ColumnId, Expr)>,
+    /// New generated columns. They may read later columns, so they are bound last.
+    generated: Vec<(ColumnId, Expr)>,
+    /// New CHECKs, which are bound last too, each with its name and whether it is NOT VALID.
+    checks: Vec<(Option<String>, Expr, bool)>,
     /// They may point at the table itself, so they are resolved last.
     foreign_keys: Vec<DeclaredKey>,
     /// Sequences that new columns own.
@@ -85,7 +98,7 @@ struct DeclaredKey {
 }
 
 impl<'a> TableBuilder<'a> {
-    fn new(schema: SchemaId, name: String, resolver: &'a Resolver<'a>) -> TableBuilder<'a> {
+    fn new(schema: SchemaId, name: String, resolver: &'a Resolver<'a>, cell: &Arc<ScopeCell>) -> TableBuilder<'a> {
         let def = TableDef {
             id: TableId(new_oid()),
             schema,
@@ -100,12 +113,23 @@ impl<'a> TableBuilder<'a> {
             inheritance: Default::default(),
             arrow: Default::default(),
         };
-        TableBuilder::of(def, resolver)
+        TableBuilder::of(def, resolver, cell)
     }
 
     /// Begins with a table that exists.
-    pub(crate) fn of(def: TableDef, resolver: &'a Resolver<'a>) -> TableBuilder<'a> {
-        TableBuilder { resolver, def, foreign_keys: vec![], sequences: vec![], comments: vec![], notices: vec![] }
+    pub(crate) fn of(def: TableDef, resolver: &'a Resolver<'a>, cell: &Arc<ScopeCell>) -> TableBuilder<'a> {
+        TableBuilder {
+            resolver,
+            def,
+            cell: cell.clone(),
+            defaults: vec![],
+            generated: vec![],
+            checks: vec![],
+            foreign_keys: vec![],
+            sequences: vec![],
+            comments: vec![],
+            notices: vec![],
+        }
     }
 
     /// A column of which nothing else is said.
@@ -132,13 +156,16 @@ impl<'a> TableBuilder<'a> {
             return Err(duplicate_column(&name));
         }
         let serial = serial_type(&column.data_type);
-        let ty = serial.map_or_else(|| sql_type(&column.data_type), Ok)?;
+        let declared = match serial {
+            Some(ty) => ColumnType::of(Type::of(ty), self.resolver.catalog)?,
+            None => ColumnType::named(&column.data_type, self.resolver)?,
+        };
+        let ty = declared.ty;
         let id = self.new_column(name.clone(), ty)?;
-        if is_array_of_domain(&column.data_type) {
+        if declared.loses_domain {
             self.notices.push(format!("the items of column \"{name}\" are not checked by their domain"));
         }
-        let new = self.column_mut(id)?;
-        (new.domain, new.digits) = (domain_of(&column.data_type), second_digits(&column.data_type));
+        declared.give_to(self.column_mut(id)?);
         if serial.is_some() {
             let sequence = self.own_sequence(id, &name, ty, SequenceOptions::default())?;
             let column = self.column_mut(id)?;
@@ -155,10 +182,15 @@ impl<'a> TableBuilder<'a> {
 
     /// Without a default of its own a column has that of its domain, which NULL as its own sets aside.
     pub(crate) fn set_default(&mut self, id: ColumnId, value: Option<&Expr>) -> Result<(), SqlError> {
-        let domain = self.column_mut(id)?.domain;
+        let column = self.column_mut(id)?.clone();
         let default = match value {
-            Some(value) => default_text(value, self.resolver)?.or_else(|| domain.map(|_| "NULL".to_string())),
-            None => domain.and_then(|id| domain_default(&self.resolver.catalog.types, id)),
+            Some(value) if !self.resolver.catalog.tables.contains_key(&self.def.id) => {
+                self.defaults.push((id, value.clone()));
+                Some(String::new())
+            }
+            Some(value) => default_text(&self.cell, &column.name, Type::of_column(&column, self.resolver.catalog), value)?,
+            None if Type::element_domain(&column, self.resolver.catalog).is_some() => None,
+            None => column.domain.and_then(|id| domain_default(&self.resolver.catalog.types, id)),
         };
         self.column_mut(id)?.default = default;
         Ok(())
@@ -187,7 +219,7 @@ impl<'a> TableBuilder<'a> {
                     self.primary_key(declared, vec![id], deferrable(key.characteristics.as_ref())?)?;
                 }
                 ColumnOption::Unique(key) => self.declared_unique(declared, (vec![id], vec![]), key)?,
-                ColumnOption::Check(check) => self.check(declared.or(check.name.as_ref().map(fold)), &check.expr, false),
+                ColumnOption::Check(check) => self.checks.push((declared.or(check.name.as_ref().map(fold)), (*check.expr).clone(), false)),
                 ColumnOption::ForeignKey(key) => self.foreign_keys.push(DeclaredKey {
                     name: declared.or(key.name.as_ref().map(fold)),
                     columns: vec![id],
@@ -198,13 +230,13 @@ impl<'a> TableBuilder<'a> {
                     if !matches!(generation_expr_mode, Some(GeneratedExpressionMode::Stored)) {
                         return Err(SqlError::unsupported("a generated column that is not STORED"));
                     }
-                    let expr = self.without_own_name(expr);
+                    self.generated.push((id, expr.clone()));
                     let column = self.column_mut(id)?;
                     if column.default.is_some() {
                         let message = format!("both default and generation expression specified for column \"{name}\" of table");
                         return Err(SqlError::syntax(format!("{message} \"{}\"", self.def.name)));
                     }
-                    column.generated = Some(Generated::Stored(expr.to_string()));
+                    column.generated = Some(Generated::Stored(String::new()));
                 }
                 ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                     let options = SequenceOptions::of_ast(sequence_options.as_deref().unwrap_or_default())?;
@@ -277,7 +309,7 @@ impl<'a> TableBuilder<'a> {
                 self.declared_unique(key.name.as_ref().map(fold), columns, key)
             }
             TableConstraint::Check(check) => {
-                self.check(check.name.as_ref().map(fold), &check.expr, not_valid);
+                self.checks.push((check.name.as_ref().map(fold), (*check.expr).clone(), not_valid));
                 Ok(())
             }
             TableConstraint::ForeignKey(key) => {
@@ -361,38 +393,49 @@ impl<'a> TableBuilder<'a> {
     /// A constraint that is an index with more than columns.
     pub(crate) fn constraint_index(&mut self, name: Option<String>, unique: bool, deferrable: Deferrable, form: IndexForm) {
         let suffix = if unique { "key" } else { "excl" };
-        let name = name.unwrap_or_else(|| self.free_index_name(&form_columns(&self.def, &form).join("_"), suffix));
+        let name = name.unwrap_or_else(|| self.free_index_name(&index_column_names(&self.cell, &self.def, &form).join("_"), suffix));
         self.def.constraints.push(ConstraintDef { deferrable, ..ConstraintDef::new(name, ConstraintKind::index(unique, form)) });
     }
 
     /// CREATE INDEX. It has its columns' names when it is given none.
     pub(crate) fn index(&mut self, name: Option<String>, unique: bool, form: IndexForm) {
-        let name = name.unwrap_or_else(|| self.free_index_name(&form_columns(&self.def, &form).join("_"), "idx"));
+        let name = name.unwrap_or_else(|| self.free_index_name(&index_column_names(&self.cell, &self.def, &form).join("_"), "idx"));
         self.def.constraints.push(ConstraintDef::new(name, ConstraintKind::index(unique, form)));
     }
 
-    fn check(&mut self, name: Option<String>, expr: &Expr, not_valid: bool) {
-        let expr = &self.without_own_name(expr);
-        let name = name.unwrap_or_else(|| {
-            let mentioned: Vec<ColumnId> = mentioned_columns(expr).iter().filter_map(|n| self.key_column(n).ok()).collect();
-            self.constraint_name(if mentioned.len() == 1 { &mentioned } else { &[] }, "check")
+    /// Binds the defaults of a new table, in a scope that has its sequences.
+    fn bind_defaults(&mut self) -> Result<(), SqlError> {
+        if self.defaults.is_empty() {
+            return Ok(());
+        }
+        let (before, mut scope) = (self.cell.get(), self.cell.get());
+        self.sequences
+            .iter()
+            .for_each(|sequence| Arc::make_mut(&mut scope.catalog).apply(&CatalogChange::CreateSequence(sequence.clone())));
+        self.cell.set(scope);
+        let bound = std::mem::take(&mut self.defaults).into_iter().try_for_each(|(id, written)| {
+            let column = self.column_mut(id)?.clone();
+            let default = default_text(&self.cell, &column.name, Type::of_column(&column, self.resolver.catalog), &written)?;
+            self.column_mut(id).map(|column| column.default = default)
         });
-        self.def.constraints.push(ConstraintDef { not_valid, ..ConstraintDef::new(name, ConstraintKind::Check(expr.to_string())) });
+        self.cell.set(before);
+        bound
     }
 
-    /// An expression's columns by their bare names: `t.a > 0` of the table `t`.
-    pub(crate) fn without_own_name(&self, expr: &Expr) -> Expr {
-        let mut expr = expr.clone();
-        let _: ControlFlow<()> = visit_expressions_mut(&mut expr, |expr| {
-            if let Expr::CompoundIdentifier(parts) = expr
-                && let [table, column] | [_, table, column] = parts.as_slice()
-                && fold(table) == self.def.name
-            {
-                *expr = Expr::Identifier(column.clone());
-            }
-            ControlFlow::Continue(())
-        });
-        expr
+    /// Binds the new generated columns and CHECKs.
+    fn bind_expressions(&mut self) -> Result<(), SqlError> {
+        for (id, written) in std::mem::take(&mut self.generated) {
+            let column = self.column_mut(id)?.clone();
+            let sql = generated_text(&self.cell, &self.def, &column, &written)?;
+            self.column_mut(id)?.generated = Some(Generated::Stored(sql));
+        }
+        for (name, written, not_valid) in std::mem::take(&mut self.checks) {
+            let sql = condition_text(&self.cell, &self.def, Clause::Check, &written)?;
+            let read = columns_read(&self.cell, &self.def, &sql)?;
+            let name = name.unwrap_or_else(|| self.constraint_name(if read.len() == 1 { &read } else { &[] }, "check"));
+            self.def.constraints.push(ConstraintDef { not_valid, ..ConstraintDef::new(name, ConstraintKind::Check(sql)) });
+        }
+        Ok(())
     }
 
     /// `table_column_suffix`, numbered when taken, as Postgres names what the user did not.
@@ -425,6 +468,8 @@ impl<'a> TableBuilder<'a> {
 
     /// The table with its foreign keys resolved and its names found to be different.
     pub(crate) fn finish(mut self) -> Result<NewTable, SqlError> {
+        self.bind_defaults()?;
+        self.bind_expressions()?;
         for DeclaredKey { name, columns, declared, not_valid } in std::mem::take(&mut self.foreign_keys) {
             let name = name.unwrap_or_else(|| self.constraint_name(&columns, "fkey"));
             let kind = self.foreign_key(&name, columns, &declared)?;
@@ -611,17 +656,6 @@ fn made_name(table: &str, columns: &str, suffix: &str) -> String {
         true => format!("{}_{suffix}", cut(table, first)),
         false => format!("{}_{}_{suffix}", cut(table, first), cut(columns, second)),
     }
-}
-
-/// A DEFAULT as it is kept: its sequences by oid, and NULL as none.
-pub(crate) fn default_text(expr: &Expr, resolver: &Resolver<'_>) -> Result<Option<String>, SqlError> {
-    if !mentioned_columns(expr).iter().all(|name| name.starts_with("current_") || name.starts_with("local")) {
-        return Err(SqlError::new("0A000", "cannot use column reference in DEFAULT expression"));
-    }
-    let mut expr = expr.clone();
-    resolve_defaults(&mut expr, resolver)?;
-    let text = expr.to_string();
-    Ok((!text.eq_ignore_ascii_case("NULL")).then_some(text))
 }
 
 #[cfg(test)]

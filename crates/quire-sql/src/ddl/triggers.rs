@@ -1,28 +1,29 @@
 //! CREATE, ALTER and DROP TRIGGER, and which triggers are on.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Truncate};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Truncate};
+use quire_binder::stored::Site;
+use quire_binder::tree::HiddenColumn;
+use quire_binder::updatable::as_table;
 use quire_types::{
-    Catalog, CatalogChange, ColumnDef, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, SqlType, TableDef, TableId,
-    TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
+    Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
+    TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
 };
-use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
-use crate::ddl::altered_definition::renamed;
+use crate::ddl::expressions::renamed;
 use crate::dml::response::Response;
-use crate::names::now_literals::settle_zones;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions;
-use crate::syntax::column_names::parts;
 use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::identifiers::{fold, not_a, split};
 use crate::syntax::trigger_parser::{CreateTrigger, TriggerStatement};
 use crate::transaction::row_events::Operation;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -90,16 +91,6 @@ impl StatementContext {
         }
     }
 
-    /// WHEN, with users' types and functions as what they are now.
-    fn lasting_condition(&self, sql: &str, table: Option<&TableDef>) -> Result<String, SqlError> {
-        let written = parse_sql_expression(sql)?;
-        let mut resolved = written.clone();
-        self.resolve_expression(&mut resolved)?;
-        let is_zoned = |name: &str| table.iter().flat_map(|table| &table.columns).any(|c| c.name == name && c.ty == SqlType::Timestamptz);
-        settle_zones(&mut resolved, &is_zoned, &self.statement_home())?;
-        Ok(if resolved == written { sql.to_string() } else { resolved.to_string() })
-    }
-
     fn create_trigger(&mut self, create: &CreateTrigger, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let (table, table_name, is_view) = self.triggered(&create.table, Rights::TRIGGER, transaction)?;
         check_kind(create, &table_name, is_view)?;
@@ -117,11 +108,9 @@ impl StatementContext {
             found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" of relation \"{table_name}\" does not exist")))
         };
         let columns = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
-        let condition = create.condition.as_ref().map(|sql| self.lasting_condition(sql, def.map(AsRef::as_ref))).transpose()?;
-        if let (Some(condition), Some(def)) = (&condition, def) {
-            check_condition(create, condition)?;
-            self.check_trigger_condition(condition, def, create.events)?;
-        }
+        let rows = def.map(|def| def.as_ref().clone()).or_else(|| catalog.views.get(&table).map(|view| as_table(view)));
+        let condition =
+            create.condition.as_ref().zip(rows).map(|(sql, rows)| condition_text(&self.cell, create, &rows, sql)).transpose()?;
         let from = match create.constraint.as_ref().and_then(|(_, from)| from.as_ref()) {
             Some(from) => Some(self.triggered(from, Rights::TRIGGER, transaction)?.0),
             None => None,
@@ -279,17 +268,22 @@ fn check_transition_tables(create: &CreateTrigger, table: &str, is_view: bool) -
     Ok(())
 }
 
-/// WHEN: rows that it may name.
-fn check_condition(create: &CreateTrigger, condition: &str) -> Result<(), SqlError> {
-    let (mut old, mut new) = (false, false);
-    let _: ControlFlow<()> = visit_expressions(&parse_sql_expression(condition)?, |expr| {
-        if let Expr::CompoundIdentifier(parts) = expr {
-            let row = parts.first().map(fold);
-            old |= row.as_deref() == Some("old");
-            new |= row.as_deref() == Some("new");
-        }
-        ControlFlow::Continue(())
-    });
+/// The stored text of WHEN.
+fn condition_text(cell: &ScopeCell, create: &CreateTrigger, table: &TableDef, written: &str) -> Result<String, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let mut bound = Site::Trigger(table).bind(&env, &parse_sql_expression(written)?).map_err(SqlError::without_place)?;
+    let sql = bound.stored(&env)?;
+    bound.expand_hidden_columns();
+    let ids = bound.ids();
+    if bound.relations.iter().any(|row| HiddenColumn::ALL.iter().any(|hidden| ids.contains(&hidden.id(row.id)))) {
+        return Err(SqlError::unsupported("a system column in a trigger's WHEN condition"));
+    }
+    let [old, new] = [0, 1].map(|row: usize| bound.relations[row].columns.iter().any(|column| ids.contains(&column.id)));
+    check_rows(create, old, new).map(|()| sql)
+}
+
+/// Whether the trigger has the rows that its condition reads.
+fn check_rows(create: &CreateTrigger, old: bool, new: bool) -> Result<(), SqlError> {
     if !create.for_each_row && (old || new) {
         return invalid("statement trigger's WHEN condition cannot reference column values");
     }
@@ -309,10 +303,17 @@ fn taken(name: &str, table: &ObjectName) -> SqlError {
 }
 
 /// The conditions of a table's triggers follow a column to its new name.
-pub(super) fn rename_column(table: TableId, from: &str, to: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let triggers: Vec<_> = transaction.catalog().triggers_on(table).cloned().collect();
+pub(super) fn rename_column(
+    cell: &ScopeCell,
+    table: &TableDef,
+    from: &str,
+    to: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(place) = table.column_index(from) else { return Ok(()) };
+    let triggers: Vec<_> = transaction.catalog().triggers_on(table.id).cloned().collect();
     for was in triggers {
-        let condition = was.condition.as_ref().map(|sql| renamed(sql, from, to)).transpose()?;
+        let condition = was.condition.as_ref().map(|sql| renamed(cell, Site::Trigger(table), sql, place, to)).transpose()?;
         if condition != was.condition {
             let now = Some(Arc::new(TriggerDef { condition, ..was.as_ref().clone() }));
             transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(was), now }))?;
@@ -322,12 +323,13 @@ pub(super) fn rename_column(table: TableId, from: &str, to: &str, transaction: &
 }
 
 /// The triggers of a table that name a column, in UPDATE OF or in WHEN.
-pub(super) fn using(table: &TableDef, column: &ColumnDef, catalog: &Catalog) -> Vec<Arc<TriggerDef>> {
-    let is_it = |expr: &Expr| match parts(expr).as_slice() {
-        [_, name] if *name == column.name => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    let mentions = |sql: &String| parse_sql_expression(sql).is_ok_and(|condition| visit_expressions(&condition, is_it).is_break());
-    let uses = |trigger: &&Arc<TriggerDef>| trigger.columns.contains(&column.id) || trigger.condition.as_ref().is_some_and(mentions);
-    catalog.triggers_on(table.id).filter(uses).cloned().collect()
+pub(super) fn using(cell: &ScopeCell, table: &TableDef, column: ColumnId, catalog: &Catalog) -> Result<Vec<Arc<TriggerDef>>, SqlError> {
+    let (env, mut using) = (SessionEnvironment::new(cell), vec![]);
+    for trigger in catalog.triggers_on(table.id) {
+        let condition = trigger.condition.as_ref().map(|sql| Site::Trigger(table).read(&env, sql)).transpose()?;
+        if trigger.columns.contains(&column) || condition.is_some_and(|condition| condition.columns().contains(&column)) {
+            using.push(trigger.clone());
+        }
+    }
+    Ok(using)
 }

@@ -12,22 +12,23 @@ use quire_types::{
 use crate::ddl::alter_table::{depended_on, drop_foreign_keys, foreign_keys_over};
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::composite_types::{attributes_of, is_attribute_of};
+use crate::ddl::expressions::columns_in_texts;
+use crate::lower::definitions::if_meaningful;
 use crate::names::dependencies::described;
 use crate::names::functions::{makes_ranges, signature};
 use crate::names::materialized_views::relation_of;
 use crate::names::resolver::Resolver;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::casts::ast_type;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
-/// Whether an expression's or query's text names the type: as `names::user_types` writes it.
+/// Whether a stored text names the type.
 fn names_type(sql: &str, id: TypeId) -> bool {
     if let Some(ty) = values::sql_type_of_oid(id.0) {
         return sql.contains(&format!(" AS {}", ty.name())) || sql.contains(&format!("::{}", ty.name()));
     }
-    let is_named = |ty| sql.contains(&ast_type(ty).to_string());
+    let is_named = |ty: SqlType| sql.contains(&format!("\"{}\"", ty.name()));
     let of_range = [format!("\"range:{id}<"), format!("\"ranges:{}<", id.0.wrapping_sub(2))];
     is_named(SqlType::Enum(id))
         || is_named(SqlType::Composite(id))
@@ -96,8 +97,13 @@ impl StatementContext {
                     users.push(format!("default value for column {} of {of_table}", column.name));
                 }
             }
-            let checks = table.constraints.iter().filter(|c| matches!(&c.kind, ConstraintKind::Check(sql) if names_type(sql, id)));
-            users.extend(checks.map(|check| format!("constraint {} on {of_table}", check.name)));
+            for check in table.constraints.iter().filter(|c| matches!(&c.kind, ConstraintKind::Check(sql) if names_type(sql, id))) {
+                // A CHECK of a column of the type goes with that column.
+                let read = if_meaningful(columns_in_texts(&self.cell, table, &check.kind))?.unwrap_or_default();
+                if !read.iter().filter_map(|column| table.column(*column)).any(|column| is_of(column, id)) {
+                    users.push(format!("constraint {} on {of_table}", check.name));
+                }
+            }
         }
         let views: Vec<Arc<ViewDef>> = catalog.views.values().filter(|view| names_type(&view.sql, id)).cloned().collect();
         users.extend(views.iter().map(|view| described(&catalog, &path, view.id)));
@@ -146,7 +152,7 @@ impl StatementContext {
         let path = self.search_path();
         let catalog = transaction.catalog().clone();
         let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let mut alteration = Alteration::new(table.clone(), &resolver);
+        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
         let marked: Vec<bool> =
             table.constraints.iter().map(|c| matches!(&c.kind, ConstraintKind::Check(sql) if names_type(sql, id))).collect();
         alteration.drop_constraints(&marked);

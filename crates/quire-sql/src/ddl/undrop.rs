@@ -124,7 +124,7 @@ impl StatementContext {
         let before = transaction.clone();
         self.cell.set(transaction.scope());
         let altered = async {
-            let statement = self.resolve(parse(sql)?.remove(0))?;
+            let statement = parse(sql)?.remove(0);
             self.authorize(&statement, transaction).await?;
             let Statement::AlterTable(alter) = statement else {
                 return Err(SqlError::internal("an ALTER TABLE was read as something else"));

@@ -32,7 +32,8 @@ impl StatementContext {
         let labels = match representation {
             Some(UserDefinedTypeRepresentation::Enum { labels }) => labels,
             Some(UserDefinedTypeRepresentation::Composite { attributes }) => {
-                self.new_type("CREATE TYPE", name, TypeKind::Composite(composite_types::declared(&attributes)?), transaction)?;
+                let attributes = composite_types::declared(&attributes, &self.resolver(transaction, &self.search_path()))?;
+                self.new_type("CREATE TYPE", name, TypeKind::Composite(attributes), transaction)?;
                 return Ok(Response::Complete("CREATE TYPE".into()));
             }
             Some(UserDefinedTypeRepresentation::Range { options }) => {
@@ -116,10 +117,11 @@ impl StatementContext {
                     let what = format!("renaming a value of an enum that composite values have, as in column \"{column}\"");
                     return Err(SqlError::unsupported(what));
                 }
+                let before = transaction.catalog().clone();
                 let now = Arc::new(now);
                 transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was.clone()), now: Some(now) }))?;
                 self.cell.set(transaction.scope());
-                Box::pin(self.rename_label(was.id, &from, &to, transaction)).await?;
+                Box::pin(self.rename_label(was.id, [from.as_str(), to.as_str()], before, transaction)).await?;
                 return Ok(done);
             }
         }

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption, Statement, TableFactor,
-    Value,
+    AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption, Value,
 };
-use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
+use quire_binder::updatable::base_relation;
+use quire_binder::{deparse, stored};
+use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
 
 use crate::SqlError;
 use crate::ddl::alter_table::check_free;
 use crate::ddl::index_options::named_values;
 use crate::dml::response::Response;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
-use crate::names::updatable_views::PlainView;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::alter_table::FurtherAction;
-use crate::syntax::column_names::leading_select;
 use crate::syntax::identifiers::{fold, not_a, split};
-use crate::syntax::parse;
 use crate::syntax::pg_statement::{AlterView, ViewAction};
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 /// What CREATE VIEW … WITH (…) says.
@@ -84,13 +84,15 @@ fn reset(options: &mut ViewOptions, name: &Ident) -> Result<(), SqlError> {
 }
 
 /// 0A000 for WITH CHECK OPTION of a view that takes no changes by itself.
-pub(crate) fn check_options(view: &ViewDef, catalog: &Catalog) -> Result<(), SqlError> {
-    match PlainView::of(view, catalog) {
-        Err(why) if view.options.check.is_some() => {
-            Err(SqlError::new("0A000", "WITH CHECK OPTION is supported only on automatically updatable views").with_hint(why))
-        }
-        _ => Ok(()),
+pub(crate) fn check_options(view: &ViewDef, cell: &ScopeCell) -> Result<(), SqlError> {
+    // This also keeps a text that does not read back out of the catalog.
+    let (query, _) = stored::view(&SessionEnvironment::new(cell), view)?;
+    if view.options.check.is_none() {
+        return Ok(());
     }
+    base_relation(&query)
+        .map(drop)
+        .map_err(|why| SqlError::new("0A000", "WITH CHECK OPTION is supported only on automatically updatable views").with_hint(why))
 }
 
 impl StatementContext {
@@ -137,7 +139,7 @@ impl StatementContext {
             }
             ViewAction::Set(options) => {
                 options.iter().try_for_each(|(name, value)| set(&mut now.options, name, value.as_deref()))?;
-                check_options(&now, transaction.catalog())?;
+                check_options(&now, &self.cell)?;
                 return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
             }
             ViewAction::Reset(names) => {
@@ -149,7 +151,7 @@ impl StatementContext {
                 if transaction.catalog().views.values().any(is_read) {
                     return Err(SqlError::unsupported("ALTER VIEW … RENAME COLUMN of one that other views read"));
                 }
-                rename_column(&mut now, &fold(column), &fold(to))?;
+                rename_column(&self.cell, &mut now, &fold(column), &fold(to))?;
                 return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
             }
         }
@@ -159,26 +161,17 @@ impl StatementContext {
 }
 
 /// The query that a view has says its columns' names.
-fn rename_column(view: &mut ViewDef, column: &str, to: &str) -> Result<(), SqlError> {
+fn rename_column(cell: &ScopeCell, view: &mut ViewDef, column: &str, to: &str) -> Result<(), SqlError> {
     let place = view.columns.iter().position(|(name, _)| name == column);
     let place = place.ok_or_else(|| SqlError::new("42703", format!("column \"{column}\" does not exist")))?;
     if view.columns.iter().any(|(name, _)| name == to) {
         return Err(SqlError::new("42701", format!("column \"{to}\" of relation \"{}\" already exists", view.name)));
     }
-    let mut parsed = parse::parse(&view.sql)?;
-    // The names stand behind the query, as `query_with_names` writes it.
-    let around = match parsed.as_mut_slice() {
-        [Statement::Query(query)] => leading_select(&mut query.body),
-        _ => None,
-    };
-    let names = around.and_then(|select| match &mut select.from.first_mut()?.relation {
-        TableFactor::Derived { alias: Some(alias), .. } => alias.columns.get_mut(place),
-        _ => None,
-    });
-    let name = names.ok_or_else(|| SqlError::internal("a view has a query with names"))?;
-    name.name = Ident::with_quote('"', to);
-    view.sql = parsed.iter().map(ToString::to_string).collect();
+    let env = SessionEnvironment::new(cell);
+    let (query, _) = stored::view(&env, view)?;
     view.columns[place].0 = to.to_string();
+    let names: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
+    (view.sql, view.reads) = deparse::stored_view(&env, &query, &names, &view.reads)?;
     Ok(())
 }
 

@@ -48,7 +48,7 @@ impl StatementContext {
         self.cell.get().lock_rows(&found, mode, IfLocked::Wait, &self.engine.source).await
     }
 
-    /// Likewise; see [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
+    /// Locks found rows; see [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
     pub(super) async fn lock_or_find_changed(
         &self,
         target: &WriteTarget,

@@ -6,30 +6,31 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, UInt32Array};
+use arrow::array::UInt32Array;
 use arrow::compute::concat_batches;
-use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::{ConflictTarget, Ident, Merge, MergeClause, ObjectName, OnConflict, Statement, With};
-use quire_types::{TableDef, TableId};
+use quire_binder::Type;
+use quire_binder::tree::walk::replacing;
+use quire_binder::tree::{Action, Change, Column, Defined, Id, MergeClause, Query, Relation, Source};
+use quire_types::{Catalog, ColumnDef, TableDef, TableId};
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::change_start::{Begun, Intent, WriteMode};
-use crate::dml::merge::check_reachable;
+use crate::dml::merge::merge_operations;
 use crate::dml::on_conflict::conflict_operations;
+use crate::dml::own_queries::spelled_out;
 use crate::dml::partition_rows::{Spread, as_rows_of};
-use crate::dml::returning::{Returning, Written};
-use crate::dml::update_delete::{RowChange, Target};
+use crate::dml::returning::{Written, with_joined};
+use crate::dml::update_delete::assignments;
 use crate::dml::upserted_rows::{Upserted, by_numbers};
-use crate::names::merge_clauses::is_matched;
+use crate::names::inherited::constraint_below;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::fold;
 use crate::table::provider::QuireTable;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -89,24 +90,25 @@ impl StatementContext {
     /// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
     pub(super) async fn insert_on_conflict_in_parts(
         &mut self,
-        table: &Arc<TableDef>,
-        alias: &Ident,
+        change: &Change,
         batches: Vec<RecordBatch>,
-        on: OnConflict,
         transaction: &mut Transaction,
     ) -> Result<Upserted, SqlError> {
-        let mut written = Upserted::default();
+        let (table, mut written) = (&change.table(), Upserted::default());
+        // The parts need only ON CONFLICT, and the statement may have many rows.
+        let mut change = change.clone();
+        if let Action::Insert(insert, _) = &mut change.action {
+            (insert.rows, insert.query) = (vec![], None);
+        }
         let spread = self.all_spread(table, batches, transaction)?;
         let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
-        let (operations, set) = conflict_operations(&self.target_of(table.clone(), Some(alias.clone())), &on.action)?;
-        let intent = Intent { what: "INSERT", table, parts: &parts, operations, set: &set, finds_rows: true };
+        let (operations, set) = conflict_operations(&change);
+        let intent = Intent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true };
         let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
         let statement = self.begin_parts();
         for Spread { table: part, rows, places } in in_write_order(spread, &mode) {
-            let target = self.target_of(part.clone(), Some(alias.clone()));
-            let on = OnConflict { conflict_target: conflict_target(on.conflict_target.clone(), table, &part, transaction)?, ..on.clone() };
-            let Upserted { rows, origins } =
-                Box::pin(self.insert_on_conflict(target, vec![rows], (on, Some(mode.clone())), transaction)).await?;
+            let own = of_part(&change, &part, transaction.catalog())?;
+            let Upserted { rows, origins } = Box::pin(self.insert_on_conflict(&own, vec![rows], Some(mode.clone()), transaction)).await?;
             written.rows.push(shown(&rows, &part, table)?);
             written.origins.extend(origins.into_iter().map(|(number, has_met)| (u64::from(places.value(number as usize)), has_met)));
         }
@@ -121,21 +123,10 @@ impl StatementContext {
     }
 
     /// An UPDATE or a DELETE.
-    pub(crate) async fn change_parts(
-        &mut self,
-        statement: &Statement,
-        target: &Target,
-        with: Option<With>,
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        self.cell.refuse_policies(&target.def).map_err(datafusion_error)?;
-        let (table, alias, scope) = (target.def.clone(), target.alias.clone(), self.cell.get());
-        let root = || self.target_of(table.clone(), Some(alias.clone())).whole();
-        let whole = self.plan_change(statement, root())?.with(with.clone());
-        let set: Vec<usize> = whole.set().map(<[usize]>::to_vec).unwrap_or_default();
-        let (what, operations) = if whole.set().is_some() { ("UPDATE", [Operation::Update]) } else { ("DELETE", [Operation::Delete]) };
-        let returning = self.change_returning(self.plan_change(statement, root())?.with(with.clone()), &[]).await?;
-        let concerned = self.tables_found(whole.into_query()).await?;
+    pub(crate) async fn change_parts(&mut self, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+        let (table, what, scope) = (change.table(), change.command(), self.cell.get());
+        let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
+        let concerned = self.tables_found(self.change_query(change)?).await?;
         let parts: Vec<_> = scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect();
         let intent = Intent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
         let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
@@ -144,34 +135,29 @@ impl StatementContext {
         self.astray.clear();
         let (mut count, mut rows) = (0, vec![]);
         for part in &parts {
-            let change = self.plan_change(statement, self.target_of(part.clone(), Some(alias.clone())))?.with(with.clone());
-            let written = Box::pin(self.change_rows(change.of_part(mode.clone()), transaction)).await?;
+            let written = Box::pin(self.change_rows(of_part(change, part, &scope.catalog)?, Some(mode.clone()), transaction)).await?;
             count += written.count;
-            for batch in written.returning.map(|(_, rows)| rows).unwrap_or_default() {
-                rows.push(shown_found(&batch, part, &table)?);
+            for batch in written.rows {
+                rows.push(with_joined(&as_rows_of(&batch, part, &table)?, &batch, batch.num_columns() - part.columns.len())?);
             }
         }
         self.put_where_they_belong(&table, (what, &mode), transaction).await?;
         self.end_triggers(triggers, &operations, transaction).await?;
         self.end_parts(all_parts, transaction).await?;
-        Ok(Written { what, count, returning: returning.map(|returning| (Returning { table, ..returning }, rows)) })
+        Ok(Written { rows, ..Written::rows(what, count) })
     }
 
     /// A MERGE: rows of the source that meet some change them in each part; of the others, which meet none in any, new rows are made.
     pub(crate) async fn merge_parts(
         &mut self,
-        merge: &Merge,
-        target: Target,
-        with: Option<With>,
+        change: &Change,
+        clauses: &[MergeClause],
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
-        check_reachable(&merge.clauses)?;
-        self.cell.refuse_policies(&target.def).map_err(datafusion_error)?;
-        let (table, alias, scope) = (target.def.clone(), target.alias.clone(), self.cell.get());
-        let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = merge.clauses.iter().cloned().partition(is_matched);
-        let of_clauses = |clauses: &[MergeClause]| Merge { clauses: clauses.to_vec(), ..merge.clone() };
-        let whole = self.plan_merge_of(self.target_of(table.clone(), Some(alias.clone())).whole(), merge.clone(), None)?;
-        let (parts, operations, set) = (scope.catalog.with_rows(&table), whole.operations(), whole.set());
+        let (table, catalog, (operations, set)) = (change.table(), self.cell.catalog(), merge_operations(clauses));
+        let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = clauses.iter().cloned().partition(|clause| clause.is_matched);
+        let of_clauses = |clauses: &[MergeClause]| Change { action: Action::Merge(clauses.to_vec()), ..change.clone() };
+        let parts = catalog.with_rows(&table);
         let intent = Intent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
         let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
         let mode = mode.moving_within(&table);
@@ -179,12 +165,12 @@ impl StatementContext {
         self.astray.clear();
         let mut count = 0;
         for part in parts.iter().filter(|_| !met.is_empty()) {
-            let plan = self.plan_merge_of(self.target_of(part.clone(), Some(alias.clone())), of_clauses(&met), with.clone())?;
-            count += Box::pin(self.merge(plan.of_part(mode.clone()), transaction)).await?.count;
+            let own = of_part(&of_clauses(&met), part, &catalog)?;
+            count += Box::pin(self.merge(&own, Some(mode.clone()), transaction)).await?.count;
         }
         if !others.is_empty() {
-            let plan = self.plan_merge_of(target, of_clauses(&others), with.clone())?;
-            count += Box::pin(self.merge(plan.of_part(mode.clone()), transaction)).await?.count;
+            let own = Arc::new(of_clauses(&others));
+            count += Box::pin(self.merge(&own, Some(mode.clone()), transaction)).await?.count;
         }
         self.put_where_they_belong(&table, ("MERGE", &mode), transaction).await?;
         self.end_triggers(triggers, &operations, transaction).await?;
@@ -206,18 +192,9 @@ impl StatementContext {
         Ok(())
     }
 
-    /// The change that a statement makes of a table: the one that it names, or a part of it.
-    pub(crate) fn plan_change(&self, statement: &Statement, target: Target) -> Result<RowChange, SqlError> {
-        match statement {
-            Statement::Update(update) => self.plan_update_of(target, update.clone()),
-            Statement::Delete(delete) => self.plan_delete_of(target, delete.clone()),
-            other => Err(SqlError::internal(format!("no change of rows: {other}"))),
-        }
-    }
-
     /// The tables of which a query reads rows, once its conditions have left some out.
-    async fn tables_found(&self, query: Statement) -> Result<BTreeSet<TableId>, SqlError> {
-        let planned = query::plan(&self.context, query).await?;
+    async fn tables_found(&self, query: Query) -> Result<BTreeSet<TableId>, SqlError> {
+        let planned = query::plan(&self.context, &self.cell, query).await?;
         let state = self.context.state();
         let plan = state.optimizer().optimize(planned.plan, &state, |_, _| {}).map_err(datafusion_error)?;
         let mut found = BTreeSet::new();
@@ -253,35 +230,51 @@ fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Spread> {
     runs
 }
 
-/// ON CONFLICT ON CONSTRAINT: the constraint of the partition that is the table's.
-fn conflict_target(
-    target: Option<ConflictTarget>,
-    table: &TableDef,
-    part: &Arc<TableDef>,
-    transaction: &Transaction,
-) -> Result<Option<ConflictTarget>, SqlError> {
-    let Some(ConflictTarget::OnConstraint(name)) = &target else { return Ok(target) };
-    let wanted = name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default();
-    let missing = || SqlError::new("42704", format!("constraint \"{wanted}\" for table \"{}\" does not exist", table.name));
-    let ordinal = table.constraints.iter().position(|constraint| constraint.name == wanted).ok_or_else(missing)?;
-    let own = crate::names::inherited::constraint_below(transaction.catalog(), table, ordinal, part).ok_or_else(missing)?;
-    Ok(Some(ConflictTarget::OnConstraint(ObjectName::from(vec![Ident::with_quote('"', &part.constraints[own].name)]))))
+/// Whether a change looks for rows in partitions or children of its target.
+pub(super) fn has_parts(change: &Change) -> bool {
+    matches!(&change.target.source, Source::Table(table) if !table.only && !table.def.stands_alone())
+}
+
+/// The same change of a partition or a child alone. The part's columns take the ids of the target's columns of the same names.
+fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Arc<Change>, SqlError> {
+    let (table, mut change, mut next_id) = (whole.table(), whole.clone(), whole.next_id);
+    let mut values = spelled_out(&whole.target);
+    let mut rearrange = |relation: &mut Relation| {
+        let column = |own: &ColumnDef| match table.column_index(&own.name) {
+            Some(position) => relation.columns[position].clone(),
+            None => {
+                next_id.0 += 1;
+                Column { id: next_id, name: own.name.clone(), ty: Type::of_column(own, catalog), origin: None }
+            }
+        };
+        relation.columns = part.columns.iter().map(column).collect();
+    };
+    rearrange(&mut change.target);
+    if let Some(update) = change.conflict_update() {
+        values.extend(spelled_out(&update.excluded));
+        rearrange(&mut update.excluded);
+    }
+    change.next_id = Id(next_id.0 + 1);
+    change.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
+    if let Source::Table(target) = &mut change.target.source {
+        (target.def, target.only) = (Defined(part.clone()), true);
+    }
+    let lacks = || SqlError::internal(format!("table \"{}\" lacks a column of its parent", part.name));
+    for position in change.assigned_columns().into_iter().flat_map(|(columns, _)| columns) {
+        *position = part.column_index(&table.columns[*position].name).ok_or_else(lacks)?;
+    }
+    if let Action::Insert(_, Some(conflict)) = &mut change.action
+        && let Some(arbiter) = &mut conflict.arbiter
+    {
+        let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+        *arbiter = constraint_below(catalog, &table, *arbiter, part).ok_or_else(|| SqlError::new("42P10", message))?;
+    }
+    Ok(Arc::new(change))
 }
 
 fn shown(rows: &[RecordBatch], part: &TableDef, table: &TableDef) -> Result<RecordBatch, SqlError> {
     let schema = part.arrow_schema_nullable();
     as_rows_of(&concat_batches(&schema, rows).map_err(internal)?, part, table)
-}
-
-/// Rows of a RETURNING, behind whose own columns there are those of joined relations.
-fn shown_found(rows: &RecordBatch, part: &TableDef, table: &TableDef) -> Result<RecordBatch, SqlError> {
-    let width = part.columns.len();
-    let own: Vec<usize> = (0..width).collect();
-    let own = as_rows_of(&rows.project(&own).map_err(internal)?, part, table)?;
-    let (schema, given) = (own.schema(), rows.schema());
-    let fields: Vec<FieldRef> = schema.fields().iter().chain(&given.fields()[width..]).cloned().collect();
-    let columns: Vec<ArrayRef> = own.columns().iter().chain(&rows.columns()[width..]).cloned().collect();
-    RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(internal)
 }
 
 /// All that was written, as one table has it: in the order in which it was given, where no row was left out.

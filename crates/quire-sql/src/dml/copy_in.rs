@@ -19,7 +19,7 @@ use crate::transaction::state::Transaction;
 
 /// Rows decoded before they are checked and handed to the writer: large enough to amortize, small enough to stay in the core's cache.
 const BATCH_ROWS: usize = 16_384;
-/// Likewise in bytes, for wide rows.
+/// The size of such a batch in bytes, for wide rows.
 const BATCH_BYTES: usize = 8 << 20;
 
 /// COPY FROM STDIN under way. Dropping it abandons the rows; nothing of them stays.

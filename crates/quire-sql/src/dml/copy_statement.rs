@@ -3,33 +3,31 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use arrow::datatypes::{DataType, Field, Schema};
+use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
-use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Statement};
 use futures::stream::{self, StreamExt};
+use quire_binder::updatable::{as_table, has_instead};
+use quire_binder::{Binder, Clause, Options};
 use quire_types::{PolicyCommand, TableDef};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::result::{CopyOut, Rows};
 use crate::dml::copy_format::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
 use crate::dml::copy_in::{CopyIn, TakenRows};
 use crate::dml::generated_columns::stored_expression;
+use crate::dml::own_queries::spelled_out;
 use crate::dml::response::Response;
 use crate::dml::triggers::has_triggers;
-use crate::names::columns::column_positions;
-use crate::names::updatable_views::{as_table, has_instead};
+use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::has_subquery;
 use crate::syntax::copy::{Copied, CopyOption, CopyStatement, CopyValue};
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::queries;
-use crate::syntax::tokens_only::make_only;
+use crate::syntax::parse::parse;
 use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;
-use crate::values::Home;
+use crate::values::TimeContext;
 
 impl StatementContext {
     /// What a COPY says of its data.
@@ -76,7 +74,7 @@ impl StatementContext {
         let binary = options.format.is_binary();
         let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
         let decoder = CopyDecoder::new(options, table.name.clone(), defs, self.statement_home())?;
-        let wanted = copy.condition.clone().map(|condition| self.condition_on(&table, condition)).transpose()?;
+        let wanted = copy.condition.as_ref().map(|condition| self.condition_on(&table, condition)).transpose()?;
         let taken = match has_triggers(&table, transaction.catalog()) {
             true => TakenRows::Held(vec![]),
             false => TakenRows::Written(Box::new(self.row_sink(&table, "COPY FROM", transaction).await?)),
@@ -87,18 +85,12 @@ impl StatementContext {
         Ok(Response::CopyIn(Box::new(copy)))
     }
 
-    /// What decides of a table's rows whether a COPY takes them.
-    fn condition_on(&self, table: &TableDef, mut condition: Expr) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
-        if has_subquery(&condition) {
-            return Err(SqlError::new("0A000", "cannot use subquery in COPY FROM WHERE condition"));
-        }
-        self.resolve_expression(&mut condition)?;
-        let schema = DFSchema::try_from(table.arrow_schema().as_ref().clone()).map_err(datafusion_error)?;
-        let condition = self.physical(condition, &schema)?;
-        match condition.data_type(schema.as_arrow()).map_err(datafusion_error)? {
-            DataType::Boolean => Ok(condition),
-            _ => Err(SqlError::new("42804", "argument of WHERE must be type boolean")),
-        }
+    /// The WHERE of a COPY FROM, over the table's rows.
+    fn condition_on(&self, table: &Arc<TableDef>, condition: &Expr) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
+        let environment = SessionEnvironment::new(&self.cell);
+        let mut binder = Binder::new(&environment, Options::default(), vec![]);
+        let row = binder.add_table(table, None);
+        self.compile(&binder.condition(condition, Clause::CopyWhere, "WHERE")?.with_columns(&spelled_out(&row)), &row.columns)
     }
 
     /// Shows others how far a COPY TO has come.
@@ -113,7 +105,16 @@ impl StatementContext {
     /// The statement whose rows a COPY TO gives.
     pub(crate) fn copied(&self, what: &Copied, transaction: &Transaction) -> Result<Statement, SqlError> {
         let (name, columns) = match what {
-            Copied::Query(statement) => return Ok(statement.as_ref().clone()),
+            Copied::Query(statement) => {
+                return match statement.as_ref() {
+                    Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+                        Ok(statement.as_ref().clone())
+                    }
+                    Statement::Merge(_) => Err(SqlError::new("0A000", "MERGE not supported in COPY")),
+                    Statement::CreateTable(_) => Err(SqlError::new("0A000", "COPY (SELECT INTO) is not supported")),
+                    _ => Err(SqlError::new("0A000", "COPY query must not be a utility command")),
+                };
+            }
             Copied::Table { name, columns } => (name, columns),
         };
         let path = self.search_path();
@@ -127,19 +128,22 @@ impl StatementContext {
             return Err(SqlError::new("42809", format!("cannot copy from partitioned table \"{}\"", table.name))
                 .with_hint("Try the COPY (SELECT ...) TO variant."));
         }
-        let column = |position: usize| Expr::Identifier(Ident::with_quote('"', &table.columns[position].name));
-        let items = copy_columns(&table, columns)?.into_iter().map(|position| SelectItem::UnnamedExpr(column(position)));
-        let mut from = queries::table(name.clone(), None);
-        if !table.inheritance.children.is_empty() {
-            // The rows of those that inherit from it are copied with them.
-            make_only(&mut from.relation);
-        }
-        Ok(Statement::Query(queries::select(items.collect(), vec![from], None)))
+        let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
+        let columns: Vec<String> =
+            copy_columns(&table, columns)?.into_iter().map(|position| quoted(&table.columns[position].name)).collect();
+        let name: Vec<String> = split(name)?.0.iter().chain([&table.name]).map(quoted).collect();
+        // The rows of a table's children are copied with those children.
+        Ok(parse(&format!("SELECT {} FROM ONLY {}", columns.join(", "), name.join(".")))?.remove(0))
     }
 }
 
 /// The rows of a statement as a COPY gives them.
-pub(crate) fn copied_out(rows: Rows, options: CopyOptions, progress: Arc<Progress>, home: Home<'static>) -> Result<CopyOut, SqlError> {
+pub(crate) fn copied_out(
+    rows: Rows,
+    options: CopyOptions,
+    progress: Arc<Progress>,
+    home: TimeContext<'static>,
+) -> Result<CopyOut, SqlError> {
     let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
     let binary = options.format.is_binary();
     let rows = rows.in_formats(&vec![options.format == CopyFormat::Binary; fields.len()]);
@@ -190,8 +194,15 @@ fn copy_columns(table: &TableDef, columns: &[Ident]) -> Result<Vec<usize>, SqlEr
     if columns.is_empty() {
         return Ok((0..table.columns.len()).filter(|&position| stored_expression(&table.columns[position]).is_none()).collect());
     }
-    let names: Vec<String> = columns.iter().map(fold).collect();
-    let positions = column_positions(table, &names)?;
+    let mut positions = vec![];
+    for name in columns.iter().map(fold) {
+        let missing = || SqlError::new("42703", format!("column \"{name}\" of relation \"{}\" does not exist", table.name));
+        let position = table.column_index(&name).ok_or_else(missing)?;
+        if positions.contains(&position) {
+            return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
+        }
+        positions.push(position);
+    }
     match positions.iter().map(|&position| &table.columns[position]).find(|column| stored_expression(column).is_some()) {
         Some(column) => Err(SqlError::new("42P10", format!("column \"{}\" is a generated column", column.name))
             .with_detail("Generated columns cannot be used in COPY.")),

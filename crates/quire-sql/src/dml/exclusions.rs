@@ -6,44 +6,33 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Int64Array, make_comparator};
+use arrow::array::{Array, ArrayRef, AsArray, make_comparator, new_null_array};
 use arrow::compute::{SortOptions, concat_batches, filter_record_batch, is_not_null};
-use arrow::datatypes::{DataType, Field, Int64Type, Schema};
+use arrow::datatypes::{Int64Type, Schema};
 use arrow::record_batch::RecordBatch;
-use datafusion::catalog::MemTable;
-use datafusion::common::DFSchema;
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, ObjectName, SelectItem, Statement, TableWithJoins};
 use futures::StreamExt;
+use quire_binder::tree::{Column, Distinct, Expr, ExprKind, HiddenColumn, Position, Query, Relation, Select, Test};
+use quire_binder::{Binder, BoundIndex, Type};
 use quire_client::WantedLock;
-use quire_types::{ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
 use roaring::RoaringTreemap;
 
-use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
-use crate::dml::index_keys::key_expression;
 use crate::dml::key_effects::{Excluding, distinct};
-use crate::names::planner_schema::PlannerSchema;
+use crate::dml::own_queries::{
+    binary, columns_of, derived, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of, select, stored_rows,
+};
 use crate::pg_catalog::indexes::shown_keys;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::call;
-use crate::syntax::casts::cast_to;
-use crate::syntax::expressions::{all, binary, both, column, column_of, nested, operator, parse_sql_expression, quoted};
-use crate::syntax::queries;
 use crate::table::key_form::KeyForm;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
-
-/// What new rows are told apart by.
-const ROW: &str = "quire:row";
-/// The relations of the queries here: new rows, and those that they may not be beside; what was written, and what is there.
-const NEW: &str = "new";
-const OLD: &str = "old";
-const WRITTEN: &str = "written";
-const STORED: &str = "stored";
+use crate::{SqlError, values};
 
 /// The rows of which none may have another beside it.
 #[derive(Clone, Copy)]
@@ -82,7 +71,7 @@ impl StatementContext {
             return self.exclude_waiting(table, constraint, &[rows], transaction).await;
         }
         self.cell.set(scope);
-        self.check_excluded(table, &constraint.name, form, Looked::New(&rows), transaction).await
+        self.check_excluded(table, &constraint.name, form, Looked::New(&rows)).await
     }
 
     /// Of rows that a constraint has waited for until now.
@@ -96,18 +85,13 @@ impl StatementContext {
         let (Some(form), Some(first)) = (constraint.kind.exclusion(), added.first()) else { return Ok(()) };
         let rows = distinct(&concat_batches(&first.schema(), added).map_err(arrow_error)?)?;
         self.cell.set(transaction.scope().at_newest([table.id])?);
-        self.check_excluded(table, &constraint.name, form, Looked::Written(&rows), transaction).await
+        self.check_excluded(table, &constraint.name, form, Looked::Written(&rows)).await
     }
 
     /// Of all rows, for a new constraint.
-    pub(crate) async fn exclude_stored(
-        &mut self,
-        table: &TableDef,
-        constraint: &ConstraintDef,
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
+    pub(crate) async fn exclude_stored(&mut self, table: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
         let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
-        self.check_excluded(table, &constraint.name, form, Looked::All, transaction).await
+        self.check_excluded(table, &constraint.name, form, Looked::All).await
     }
 
     /// Locks what others could exclude new rows by, and gives it as the keys that the commit has to claim.
@@ -153,24 +137,15 @@ impl StatementContext {
         table: &TableDef,
         constraint: usize,
         rows: &RecordBatch,
-        transaction: &Transaction,
     ) -> Result<Vec<(u64, Option<u64>)>, SqlError> {
         let Some(form) = table.constraints[constraint].kind.exclusion() else { return Ok(vec![]) };
-        let comparison = Comparison::new(table, form)?;
-        let added = self.cell.ephemeral.add(Arc::new(with_numbers(rows)?));
-        let added = |name: &str| comparison.keys_of(added.named(quoted("added")), Some(column(ROW)), name);
-        let stored = comparison.keys_of(queries::table(stored_rows(table, transaction), None), None, OLD);
-        let number = |of: &str| column_of(&quoted(of), ROW);
-        let meets = comparison.excludes(NEW, OLD);
+        let (comparison, staged) = (Comparison::new(table, form), self.stage(&numbered(std::slice::from_ref(rows))?)?);
+        let [with_stored, with_earlier] = self.compose(|binder| comparison.conflicts(binder, &staged))?;
         let mut met = vec![];
-        let there = queries::joined(added(NEW), stored, meets.clone());
-        for batch in self.all_rows(queries::distinct(vec![SelectItem::UnnamedExpr(number(NEW))], vec![there])).await? {
+        for batch in self.all_rows(with_stored).await? {
             met.extend(batch.column(0).as_primitive::<Int64Type>().values().iter().map(|new| (*new as u64, None)));
         }
-        let earlier = binary(number(OLD), BinaryOperator::Lt, number(NEW));
-        let pairs = queries::joined(added(NEW), added(OLD), both(earlier, meets));
-        let items = [NEW, OLD].map(|of| queries::item(number(of), of)).to_vec();
-        for batch in self.all_rows(queries::select(items, vec![pairs], None)).await? {
+        for batch in self.all_rows(with_earlier).await? {
             let [new, old] = [0, 1].map(|at| batch.column(at).as_primitive::<Int64Type>().values());
             met.extend(new.iter().zip(old).map(|(new, old)| (*new as u64, Some(*old as u64))));
         }
@@ -178,47 +153,19 @@ impl StatementContext {
     }
 
     /// 23P01 where a row is beside one of those that are looked at.
-    async fn check_excluded(
-        &mut self,
-        table: &TableDef,
-        name: &str,
-        form: &IndexForm,
-        looked: Looked<'_>,
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
-        let comparison = Comparison::new(table, form)?;
-        let stored = queries::table(stored_rows(table, transaction), None);
-        let written = match looked {
+    async fn check_excluded(&mut self, table: &TableDef, name: &str, form: &IndexForm, looked: Looked<'_>) -> Result<(), SqlError> {
+        let staged = match looked {
             Looked::All => None,
-            Looked::New(rows) | Looked::Written(rows) => Some(self.cell.ephemeral.add(Arc::new(with_numbers(rows)?))),
+            Looked::New(rows) | Looked::Written(rows) => Some(self.stage(&numbered(&[with_all_columns(rows, table)?])?)?),
         };
-        let written = written.as_ref().map(|rows| rows.named(quoted(WRITTEN)));
-        let new = match (looked, written) {
-            (Looked::New(_), Some(written)) => comparison.keys_of(written, Some(column(ROW)), NEW),
-            (Looked::Written(rows), Some(written)) => {
-                let there = queries::table(stored_rows(table, transaction), Some(quoted(STORED)));
-                let schema = rows.schema();
-                let same = schema.fields().iter().map(|field| {
-                    let [written, stored] = [WRITTEN, STORED].map(|of| Box::new(column_of(&quoted(of), field.name())));
-                    Expr::IsNotDistinctFrom(written, stored)
-                });
-                let found = Expr::Exists { subquery: queries::any(written, all(same)), negated: false };
-                let there = queries::select(vec![queries::all_columns()], vec![there], Some(found));
-                comparison.keys_of(queries::derived(there, quoted(STORED), vec![]), Some(queries::row_number()), NEW)
-            }
-            _ => comparison.keys_of(stored.clone(), Some(queries::row_number()), NEW),
-        };
-        let pairs = queries::joined(new, comparison.keys_of(stored, None, OLD), comparison.excludes(NEW, OLD));
-        let items = [column_of(&quoted(NEW), ROW), comparison.excludes(NEW, NEW)];
-        let keys = [NEW, OLD].into_iter().flat_map(|of| (0..form.keys.len()).map(move |i| column_of(&quoted(of), key_name(i))));
-        let items = items.into_iter().chain(keys).enumerate().map(|(i, item)| queries::item(item, format!("quire:item:{i}")));
-        let planned = query::plan(&self.context, Statement::Query(queries::select(items.collect(), vec![pairs], None))).await?;
+        let query = self.compose(|binder| Comparison::new(table, form).pairs(binder, looked, staged.as_ref()))?;
+        let planned = query::plan(&self.context, &self.cell, query).await?;
         let (_, mut pairs) = query::start(&self.context, &planned).await?;
         let mut seen = RoaringTreemap::new();
         while let Some(pairs) = pairs.next().await {
             let pairs = pairs.map_err(datafusion_error)?;
             let Some(pair) = excluding_pair(&pairs, &mut seen)? else { continue };
-            let names = shown_keys(table, form, true).join(", ");
+            let names = shown_keys(&self.cell, table, form, true).join(", ");
             let texts = self.texts(&pairs.slice(pair, 1))?;
             let (new, old) = texts[2..].split_at(form.keys.len());
             let (new, old) = (new.join(", "), old.join(", "));
@@ -239,15 +186,12 @@ impl StatementContext {
 
     /// A row's values as text.
     fn texts(&self, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
-        let schema = DFSchema::try_from(row.schema().as_ref().clone()).map_err(datafusion_error)?;
-        let text = |field: &Arc<Field>| {
-            let text = self.physical(cast_to(column(field.name()), SqlType::Text), &schema)?;
-            let text = text.evaluate(row).and_then(|text| text.into_array(1)).map_err(datafusion_error)?;
-            let text = arrow::compute::cast(&text, &DataType::Utf8).map_err(arrow_error)?;
-            let text = text.as_string::<i32>();
-            Ok(if text.is_null(0) { "null".to_string() } else { text.value(0).to_string() })
-        };
-        row.schema().fields().iter().map(text).collect()
+        let (column, home, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), self.statement_home(), vec![]);
+        for (field, value) in columns_of(row) {
+            let text = values::coerce(value, &field, &column, "", &home)?;
+            texts.push(if text.is_null(0) { "null" } else { text.as_string_view().value(0) }.to_string());
+        }
+        Ok(texts)
     }
 }
 
@@ -264,85 +208,104 @@ fn excluding_pair(pairs: &RecordBatch, seen: &mut RoaringTreemap) -> Result<Opti
     Ok((0..pairs.num_rows()).find(|pair| !may_be_itself(*pair) || !seen.insert(numbers.value(*pair) as u64)))
 }
 
-/// The relation that has all rows of a table, whatever policies say.
-fn stored_rows(table: &TableDef, transaction: &Transaction) -> ObjectName {
-    let schema = transaction.catalog().schemas.get(&table.schema).map(|s| s.name.clone()).unwrap_or_default();
-    PlannerSchema::AllRows { schema }.relation(&table.name)
-}
-
-/// How a constraint compares rows.
+/// Builds the queries that compare rows by a constraint.
 struct Comparison<'a> {
-    table: &'a TableDef,
+    table: Arc<TableDef>,
     form: &'a IndexForm,
-    keys: Vec<Expr>,
-    operators: Vec<BinaryOperator>,
-    /// Which rows it is about.
-    predicate: Option<Expr>,
 }
 
-impl Comparison<'_> {
-    fn new<'a>(table: &'a TableDef, form: &'a IndexForm) -> Result<Comparison<'a>, SqlError> {
-        let keys = form.keys.iter().map(|key| key_expression(table, key)).collect::<Result<_, _>>()?;
-        let unknown = |symbol: &String| SqlError::internal(format!("an exclusion constraint is by {symbol}, which is no operator"));
-        let operators = form.excluded.iter().map(|symbol| operator(symbol).ok_or_else(|| unknown(symbol))).collect::<Result<_, _>>()?;
-        let predicate = form.predicate.as_deref().map(parse_sql_expression).transpose()?;
-        Ok(Comparison { table, form, keys, operators, predicate })
+impl<'a> Comparison<'a> {
+    fn new(table: &TableDef, form: &'a IndexForm) -> Comparison<'a> {
+        Comparison { table: Arc::new(table.clone()), form }
     }
 
-    /// That the bounds of ranges allow them to meet is found out much sooner than that they do.
-    fn has_bounds(&self, key: usize) -> bool {
-        self.form.excluded[key] == "&&" && matches!(type_of(self.table, &self.form.keys[key]), Some(SqlType::Range(_)))
+    /// The queries for the numbers of the staged rows that conflict with a stored row, and of the staged pairs that conflict.
+    fn conflicts(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> Result<[Query; 2], SqlError> {
+        let (new, earlier, stored) = (self.staged_keys(binder, staged)?, self.staged_keys(binder, staged)?, self.stored_keys(binder)?);
+        let (number, earlier_number) = (new.columns[0].expr(), earlier.columns[0].expr());
+        let (filter, from) = (Some(self.excludes(binder, &new, &stored)?), vec![from_item(new.clone()), from_item(stored)]);
+        let with_stored = Select { from, filter, targets: vec![number.clone()], distinct: Some(Distinct::Rows), ..Select::default() };
+        let filter = Expr::and(vec![binary(binder, earlier_number.clone(), "<", number.clone())?, self.excludes(binder, &new, &earlier)?]);
+        Ok([query_of(binder, with_stored), select(binder, vec![number, earlier_number], vec![new, earlier], Some(filter))])
     }
 
-    /// What is compared of the rows of a relation, with a number for each if one is given, as a relation of this name.
-    fn keys_of(&self, rows: TableWithJoins, number: Option<Expr>, name: &str) -> TableWithJoins {
-        let mut items: Vec<SelectItem> = number.into_iter().map(|number| queries::item(number, ROW)).collect();
-        for (i, key) in self.keys.iter().enumerate() {
-            items.push(queries::item(key.clone(), key_name(i)));
-            if self.has_bounds(i) {
-                items.push(queries::item(call("lower", vec![key.clone()]), low_name(i)));
-                items.push(queries::item(call("upper", vec![key.clone()]), high_name(i)));
+    /// The query for the pairs that [`excluding_pair`] reads.
+    fn pairs(&self, binder: &mut Binder<'_>, looked: Looked<'_>, staged: Option<&EphemeralRelation>) -> Result<Query, SqlError> {
+        let new = match (looked, staged) {
+            (Looked::New(_), Some(staged)) => self.staged_keys(binder, staged)?,
+            (Looked::Written(rows), Some(staged)) => {
+                let (stored, (written, _)) = (stored_rows(binder, &self.table), self.staged(binder, staged));
+                let positions = rows.schema_ref().fields().iter().filter_map(|field| self.table.column_index(field.name()));
+                // A type without equality chooses no rows, so more of them are checked.
+                let same =
+                    positions.filter_map(|at| not_distinct(binder, written.columns[at].expr(), stored.columns[at].expr()).ok()).collect();
+                let was_written = exists(binder, written, Expr::and(same));
+                self.keys_of(binder, stored.hidden(HiddenColumn::RowId), stored, Some(was_written))?
+            }
+            _ => self.stored_keys(binder)?,
+        };
+        let old = self.stored_keys(binder)?;
+        let mut targets = vec![new.columns[0].expr(), self.excludes(binder, &new, &new)?];
+        targets.extend([&new, &old].iter().flat_map(|rows| &rows.columns[1..=self.form.keys.len()]).map(Column::expr));
+        let filter = self.excludes(binder, &new, &old)?;
+        Ok(select(binder, targets, vec![new, old], Some(filter)))
+    }
+
+    fn staged(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> (Relation, Expr) {
+        let catalog = binder.catalog();
+        let columns = new_columns(binder, self.table.columns.iter().map(|column| Type::of_column(column, catalog)));
+        numbered_rows(binder, staged, columns)
+    }
+
+    fn staged_keys(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> Result<Relation, SqlError> {
+        let (rows, number) = self.staged(binder, staged);
+        self.keys_of(binder, number, rows, None)
+    }
+
+    fn stored_keys(&self, binder: &mut Binder<'_>) -> Result<Relation, SqlError> {
+        let rows = stored_rows(binder, &self.table);
+        self.keys_of(binder, rows.hidden(HiddenColumn::RowId), rows, None)
+    }
+
+    /// The rows that the constraint is about: a number, the keys, and the two bounds of each range that must not overlap. A join can
+    /// search by those bounds.
+    fn keys_of(&self, binder: &mut Binder<'_>, number: Expr, rows: Relation, filter: Option<Expr>) -> Result<Relation, SqlError> {
+        let BoundIndex { keys, predicate } = binder.index_over(&self.table, self.form, &rows)?;
+        let mut targets = [vec![number], keys].concat();
+        for (place, key) in self.form.keys.iter().enumerate() {
+            if self.form.excluded[place] == "&&" && matches!(type_of(&self.table, key), Some(SqlType::Range(_))) {
+                for bound in ["lower", "upper"] {
+                    targets.push(binder.call(bound, vec![targets[1 + place].clone()], Position::default())?);
+                }
             }
         }
-        queries::derived(queries::select(items, vec![rows], self.predicate.clone()), quoted(name), vec![])
+        let query = select(binder, targets, vec![rows], Some(Expr::and(predicate.into_iter().chain(filter).collect())));
+        Ok(derived(binder, query, None))
     }
 
-    /// Whether two rows with such keys cannot be beside each other.
-    fn excludes(&self, one: &str, other: &str) -> Expr {
-        let (one, other) = (quoted(one), quoted(other));
-        let meets = |one: &Ident, other: &Ident, i: usize| {
-            let meets = binary(column_of(one, low_name(i)), BinaryOperator::LtEq, column_of(other, high_name(i)));
-            Expr::IsNotFalse(Box::new(nested(meets)))
-        };
-        let with_bounds = (0..self.keys.len()).filter(|i| self.has_bounds(*i));
-        let bounds = with_bounds.flat_map(|i| [meets(&one, &other, i), meets(&other, &one, i)]);
-        let operators = self.operators.iter().enumerate();
-        let operators = operators.map(|(i, op)| binary(column_of(&one, key_name(i)), op.clone(), column_of(&other, key_name(i))));
-        all(bounds.chain(operators))
+    /// The condition that rows of two relations of [`Comparison::keys_of`] conflict.
+    fn excludes(&self, binder: &mut Binder<'_>, one: &Relation, other: &Relation) -> Result<Expr, SqlError> {
+        let mut conditions = vec![];
+        for lower in (1 + self.form.keys.len()..one.columns.len()).step_by(2) {
+            for (one, other) in [(one, other), (other, one)] {
+                let reaches = binary(binder, one.columns[lower].expr(), "<=", other.columns[lower + 1].expr())?;
+                conditions.push(Expr::new(ExprKind::Is(Box::new(reaches), Test::NotFalse), Type::BOOL));
+            }
+        }
+        for (place, operator) in self.form.excluded.iter().enumerate() {
+            let operator = if operator == "!=" { "<>" } else { operator };
+            conditions.push(binary(binder, one.columns[1 + place].expr(), operator, other.columns[1 + place].expr())?);
+        }
+        Ok(Expr::and(conditions))
     }
 }
 
-fn key_name(i: usize) -> String {
-    format!("quire:{i}")
-}
-
-fn low_name(i: usize) -> String {
-    format!("quire:low:{i}")
-}
-
-fn high_name(i: usize) -> String {
-    format!("quire:high:{i}")
-}
-
-/// Rows as a relation, with a number for each.
-fn with_numbers(rows: &RecordBatch) -> Result<MemTable, SqlError> {
-    let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..rows.num_rows() as i64));
-    let mut fields: Vec<_> = rows.schema().fields().iter().cloned().collect();
-    fields.push(Arc::new(Field::new(ROW, DataType::Int64, false)));
-    let schema = Arc::new(Schema::new(fields));
-    let columns = rows.columns().iter().cloned().chain([numbers]).collect();
-    let rows = RecordBatch::try_new(schema.clone(), columns).map_err(arrow_error)?;
-    MemTable::try_new(schema, vec![vec![rows]]).map_err(datafusion_error)
+/// Rows with some of a table's columns, with NULL in the others.
+fn with_all_columns(rows: &RecordBatch, table: &TableDef) -> Result<RecordBatch, SqlError> {
+    let values = |column: &ColumnDef| {
+        rows.column_by_name(&column.name).cloned().unwrap_or_else(|| new_null_array(&column.ty.arrow(), rows.num_rows()))
+    };
+    RecordBatch::try_new(table.arrow_schema_nullable(), table.columns.iter().map(values).collect()).map_err(arrow_error)
 }
 
 /// Operators by which it makes no difference which row is the first.

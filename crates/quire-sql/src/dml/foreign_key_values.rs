@@ -8,10 +8,10 @@ use quire_types::{ColumnDef, SqlType};
 
 use crate::SqlError;
 use crate::table::unique_key::arrow_error;
-use crate::values::{self, Home};
+use crate::values::{self, TimeContext};
 
 /// A value that the type has not is NULL, which no key is: 1.234 points at no 1.2, and noon at no date.
-pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field), home: &Home<'_>) -> Result<ArrayRef, SqlError> {
+pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field), home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     let (from, to) = (given.data_type(), key.ty.arrow());
     let own = match SqlType::of_field(field) {
         Some(own) if *from != to && !(from.is_integer() && to.is_integer()) && !given.is_empty() => ColumnDef::new(key.id, &key.name, own),

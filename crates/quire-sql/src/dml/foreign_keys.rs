@@ -7,29 +7,21 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array};
+use arrow::array::{ArrayRef, BooleanArray};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
-use datafusion::catalog::MemTable;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
 use futures::future::BoxFuture;
 use quire_client::{IfLocked, View};
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, SqlType, TableDef, TableId};
+use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, TableDef, TableId};
 
-use crate::base::errors::datafusion_error;
-use crate::dml::column_defaults::fill_default;
-use crate::dml::foreign_key_filters::among_keys;
 use crate::dml::foreign_key_values::as_values_of;
 use crate::dml::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
+use crate::dml::own_queries::{id_and_columns, own_rows, select};
 use crate::dml::trigger_access::{TableAccess, table_access};
-use crate::dml::update_delete::{RowChange, Target, row_ids, table_rows};
+use crate::dml::update_delete::{row_ids, table_rows};
 use crate::names::inherited::holders;
-use crate::names::planner_schema::PlannerSchema;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::casts::typed_cast;
-use crate::syntax::expressions::{all, column_of, equal, quoted};
-use crate::syntax::queries;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
@@ -37,11 +29,8 @@ use crate::transaction::row_events::Operation;
 use crate::transaction::row_locks::{FoundRows, concurrent, row_key};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
-use crate::values::Home;
+use crate::values::TimeContext;
 use crate::{SqlError, values};
-
-/// What statements call the keys that are gone.
-const GONE: &str = "quire:gone";
 
 impl StatementContext {
     /// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
@@ -275,13 +264,15 @@ impl StatementContext {
         transaction: &Transaction,
     ) -> Result<bool, SqlError> {
         let scope = self.cell.get();
-        let staged_key = self.cell.ephemeral.add(Arc::new(staged(key, None)?));
+
         for (table, columns) in holders(transaction.catalog(), child, columns) {
-            let positions: Vec<usize> = columns.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect();
-            let target = self.target_of(table.clone(), None);
+            let staged = self.stage_keys(&table, &columns, key, None)?;
             self.cell.permits.add_owned(table.id);
-            let from = vec![target.relation(), staged_key.named(quoted(GONE))];
-            let query = queries::select(target.items(vec![], vec![]), from, Some(joined_with_keys(&target, &positions, key)?));
+            let query = self.compose(|binder| {
+                let rows = own_rows(binder, &table);
+                let joined = staged.joined_with(binder, &rows)?;
+                Ok(select(binder, id_and_columns(&rows), vec![rows, joined.keys], Some(joined.condition)))
+            })?;
             let Some(found) = Box::pin(self.first_row(query)).await? else { continue };
             let (ids, row) = (row_ids(&found, 0), table_rows(&table.arrow_schema_nullable(), found.columns()[1..].to_vec())?);
             let own_key = self.unique_keys(&table)?.into_iter().find(|key| Some(key.ordinal) == row_key(&table));
@@ -301,10 +292,9 @@ impl StatementContext {
         transaction: &Transaction,
     ) -> Result<Option<RecordBatch>, SqlError> {
         self.cell.set(newest_scope(child, transaction)?);
-        let rows = self.cell.ephemeral.add(Arc::new(staged(keys, None)?));
-        let items = (0..keys.num_columns()).map(|i| SelectItem::UnnamedExpr(column_of(&quoted(GONE), old_name(i)))).collect();
-        let is_referenced = is_referenced(child, columns, keys, transaction)?;
-        Box::pin(self.first_row(queries::select(items, vec![rows.named(quoted(GONE))], Some(is_referenced)))).await
+        let staged = self.stage_keys(child, columns, keys, None)?;
+        let query = self.compose(|binder| staged.referenced(binder))?;
+        Ok(Box::pin(self.first_row(query)).await?.map(|found| keys.slice(row_ids(&found, 0)[0] as usize, 1)))
     }
 
     /// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
@@ -336,13 +326,10 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         self.cell.set(newest_scope(child, transaction)?);
         let count = gone.keys.num_rows();
-        let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..count as i64));
-        let numbers = RecordBatch::try_from_iter([("number", numbers)]).map_err(arrow_error)?;
-        let keys = self.cell.ephemeral.add(Arc::new(staged(&gone.keys, Some(&numbers))?));
-        let number = SelectItem::UnnamedExpr(column_of(&quoted(GONE), new_name(0)));
-        let is_referenced = is_referenced(child, columns, &gone.keys, transaction)?;
+        let staged = self.stage_keys(child, columns, &gone.keys, None)?;
+        let query = self.compose(|binder| staged.referenced(binder))?;
         let mut is_unused = vec![true; count];
-        for found in self.all_rows(queries::select(vec![number], vec![keys.named(quoted(GONE))], Some(is_referenced))).await? {
+        for found in self.all_rows(query).await? {
             row_ids(&found, 0).into_iter().for_each(|row| is_unused[row as usize] = false);
         }
         for row in (0..count).filter(|row| !is_unused[*row]) {
@@ -363,30 +350,11 @@ impl StatementContext {
         gone: &Gone,
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
-        let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
-        let target = self.target_of(child.clone(), None);
-        let staged_column = |name: String| column_of(&quoted(GONE), name);
-        let selection = Some(joined_with_keys(&target, &positions, &gone.keys)?);
-        let mut values = vec![];
-        for (i, p) in positions.iter().enumerate() {
-            values.push(match action {
-                ReferentialAction::SetNull => Expr::Value(Value::Null.into()),
-                ReferentialAction::SetDefault => {
-                    let mut value = Expr::Identifier(Ident::new("default"));
-                    fill_default(&mut value, &child.columns[*p])?;
-                    value
-                }
-                _ => staged_column(new_name(i)),
-            });
-        }
-        let deletes = action == ReferentialAction::Cascade && !gone.updated;
-        let set = (!deletes).then_some(positions);
-        let values = if deletes { vec![] } else { values };
         self.cell.set(newest_scope(child, transaction)?);
-        let gone = self.cell.ephemeral.add(Arc::new(staged(&gone.keys, gone.after.as_ref())?));
         self.cell.permits.add_owned(child.id);
-        let change = RowChange::of_rows(target, vec![gone.named(quoted(GONE))], selection, set, values);
-        Box::pin(self.change_rows(change, transaction)).await.map(drop)
+        let staged = self.stage_keys(child, columns, &gone.keys, gone.after.as_ref())?;
+        let change = Arc::new(self.compose(|binder| staged.action(binder, action))?);
+        Box::pin(self.change_rows(change, None, transaction)).await.map(drop)
     }
 }
 
@@ -395,35 +363,12 @@ fn newest_scope(child: &Arc<TableDef>, transaction: &Transaction) -> Result<Scop
     transaction.scope().at_newest(transaction.catalog().with_rows(child).iter().map(|table| table.id))
 }
 
-/// The condition that joins the target's columns at these positions with the staged keys.
-fn joined_with_keys(target: &Target, positions: &[usize], keys: &RecordBatch) -> Result<Expr, SqlError> {
-    let same = positions.iter().enumerate().map(|(i, position)| {
-        let column = &target.def.columns[*position];
-        equal(target.column(&column.name), of_type(column_of(&quoted(GONE), old_name(i)), column.ty))
-    });
-    let among = among_keys(&target.def, positions, keys, |name| target.column(name))?;
-    Ok(all(same.chain(among)))
-}
-
-/// The condition that a row of the child points at a row of the staged keys.
-fn is_referenced(child: &TableDef, columns: &[ColumnId], keys: &RecordBatch, transaction: &Transaction) -> Result<Expr, SqlError> {
-    let (gone, referencing) = (quoted(GONE), quoted("referencing"));
-    let key = |i: usize| column_of(&gone, old_name(i));
-    let own = columns.iter().filter_map(|id| child.column(*id)).enumerate();
-    let same = own.map(|(i, column)| equal(column_of(&referencing, &column.name), of_type(key(i), column.ty)));
-    let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
-    let among = among_keys(child, &positions, keys, |name| column_of(&referencing, name))?;
-    let schema = transaction.catalog().schemas.get(&child.schema).map(|s| s.name.clone()).unwrap_or_default();
-    let child = queries::table(PlannerSchema::AllRows { schema }.relation(&child.name), Some(referencing.clone()));
-    Ok(Expr::Exists { subquery: queries::any(child, all(same.chain(among))), negated: false })
-}
-
 /// 23503 for rows of a table that point, by columns and constraint, at a key that there is not.
 pub(crate) fn points_nowhere(
     (table, columns, constraint): (&TableDef, &[ColumnId], &str),
     parent: &TableDef,
     key: &RecordBatch,
-    home: &Home<'_>,
+    home: &TimeContext<'_>,
 ) -> Result<SqlError, SqlError> {
     let detail = format!("{} is not present in table \"{}\".", key_text(table, columns, key, home)?, parent.name);
     Ok(foreign_key_violated(table, constraint).with_detail(detail))
@@ -434,7 +379,7 @@ fn parent_key(
     parent: &TableDef,
     referenced: &[ColumnId],
     keys: &RecordBatch,
-    home: &Home<'_>,
+    home: &TimeContext<'_>,
 ) -> Result<(UniqueKey, RecordBatch), SqlError> {
     let gone = || SqlError::internal("the key that a foreign key references is gone");
     let (ordinal, columns) = parent.key_over(referenced).ok_or_else(gone)?;
@@ -451,32 +396,8 @@ fn parent_key(
     Ok((key, wanted))
 }
 
-/// A key as the column that points at it has it: of some types the staged rows have only the text, which is compared otherwise.
-fn of_type(key: Expr, ty: SqlType) -> Expr {
-    if ty.goes_by_note() || matches!(ty, SqlType::Enum(_) | SqlType::Composite(_)) { typed_cast(key, ty) } else { key }
-}
-
-fn old_name(position: usize) -> String {
-    format!("quire:old:{position}")
-}
-
-fn new_name(position: usize) -> String {
-    format!("quire:new:{position}")
-}
-
-/// Keys, and what they became, as a relation.
-fn staged(keys: &RecordBatch, after: Option<&RecordBatch>) -> Result<MemTable, SqlError> {
-    let old = keys.columns().iter().enumerate().map(|(i, c)| (old_name(i), c.clone()));
-    let new = after.into_iter().flat_map(|rows| rows.columns().iter().enumerate().map(|(i, c)| (new_name(i), c.clone())));
-    let columns: Vec<(String, ArrayRef)> = old.chain(new).collect();
-    let fields: Vec<Field> = columns.iter().map(|(name, c)| Field::new(name, c.data_type().clone(), true)).collect();
-    let schema = Arc::new(Schema::new(fields));
-    let batch = RecordBatch::try_new(schema.clone(), columns.into_iter().map(|(_, c)| c).collect()).map_err(arrow_error)?;
-    MemTable::try_new(schema, vec![vec![batch]]).map_err(datafusion_error)
-}
-
 /// `Key (a, b)=(1, x)`
-pub(crate) fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch, home: &Home<'_>) -> Result<String, SqlError> {
+pub(crate) fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch, home: &TimeContext<'_>) -> Result<String, SqlError> {
     let columns: Vec<&ColumnDef> = columns.iter().filter_map(|id| def.column(*id)).collect();
     let mut shown = vec![];
     for (column, array) in columns.iter().zip(row.columns()) {

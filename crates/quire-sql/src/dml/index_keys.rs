@@ -1,21 +1,19 @@
 //! The unique keys of a table, ready for lookups: columns, and expressions of unique indexes.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, TableWithJoins};
-use quire_types::{IndexForm, IndexKey, KeyPart, TableDef};
-use quire_walk::visit_expressions_mut;
+use quire_binder::tree::{Aggregate, Call, Expr, ExprKind, Function, Grouping, Id, Query, Relation, Select, Test};
+use quire_binder::{Binder, BoundIndex, Type, builtins};
+use quire_types::{ColumnDef, ColumnId, IndexForm, TableDef};
 
-use crate::SqlError;
+use crate::dml::own_queries::{binary, columns_of, derived, from_item, not_distinct, query_of, select, stored_rows};
 use crate::pg_catalog::indexes::shown_keys;
 use crate::planner::index_forms;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::{all, column, equal, is_not_null, nested, parse_sql_expression, quoted};
-use crate::syntax::identifiers::fold;
-use crate::syntax::queries;
 use crate::table::key_form::KeyForm;
+use crate::table::partitions::part_type;
 use crate::table::unique_key::UniqueKey;
+use crate::{SqlError, values};
 
 impl StatementContext {
     /// All unique keys of a table, in the order of its constraints.
@@ -33,72 +31,64 @@ impl StatementContext {
 
     /// How the keys of a table's index are computed.
     pub(crate) fn key_form(&self, table: &TableDef, index: &IndexForm) -> Result<Arc<KeyForm>, SqlError> {
-        let form = index_forms::key_form(&self.context.state_ref().read(), &self.engine.source, table, index)?;
-        Ok(form.named(|| shown_keys(table, index, true).join(", ")))
+        let form = index_forms::key_form(&self.context.state_ref().read(), &self.cell, &self.engine.source, table, index)?;
+        Ok(form.named(|| shown_keys(&self.cell, table, index, true).join(", ")))
     }
 
-    /// Two rows' key of an index, described, when there are such; `from` is the table in FROM.
-    pub(crate) async fn repeated_key(
-        &mut self,
-        table: &TableDef,
-        index: &IndexForm,
-        from: TableWithJoins,
-    ) -> Result<Option<String>, SqlError> {
-        let keys = index.keys.iter().map(|key| key_expression(table, key)).collect::<Result<Vec<_>, _>>()?;
-        let mut conditions: Vec<Expr> = index.predicate.as_deref().map(parse_sql_expression).transpose()?.into_iter().map(nested).collect();
-        if !index.nulls_not_distinct {
-            conditions.extend(keys.iter().cloned().map(is_not_null));
+    /// Describes a key of an index that two rows of the table have, if there is one.
+    pub(crate) async fn repeated_key(&mut self, table: &TableDef, index: &IndexForm) -> Result<Option<String>, SqlError> {
+        let query = self.compose(|binder| repeated_keys(binder, &Arc::new(table.clone()), index))?;
+        let Some(row) = self.first_row(query).await? else { return Ok(None) };
+        let (home, mut parts) = (self.statement_home(), vec![]);
+        for ((field, value), key) in columns_of(&row).zip(&index.keys) {
+            parts.push(values::coerce(
+                value,
+                &field,
+                &ColumnDef::new(ColumnId(0), "key", part_type(table, &key.part)),
+                &table.name,
+                &home,
+            )?);
         }
-        let name = |i: usize| format!("quire:{i}");
-        let names = (0..keys.len()).map(|i| column(name(i))).collect();
-        let items = keys.into_iter().enumerate().map(|(i, key)| queries::item(key, name(i))).collect();
-        let keys = queries::derived(queries::select(items, vec![from], Some(all(conditions))), quoted("keys"), vec![]);
-        let Some(row) = self.first_row(queries::repeated(names, keys)).await? else { return Ok(None) };
-        let form = self.key_form(table, index)?;
-        Ok(Some(form.described(row.columns(), &self.statement_home())?))
+        Ok(Some(self.key_form(table, index)?.described(&parts, &home)?))
     }
 }
 
-/// A key as an expression over the table's columns.
-pub(crate) fn key_expression(table: &TableDef, key: &IndexKey) -> Result<Expr, SqlError> {
-    match &key.part {
-        KeyPart::Column(id) => {
-            table.column(*id).map(|key| column(&key.name)).ok_or_else(|| SqlError::internal("an index has a column that is gone"))
-        }
-        KeyPart::Expression { sql, .. } => parse_sql_expression(sql).map(nested),
-    }
+/// `SELECT keys FROM table WHERE predicate GROUP BY keys HAVING count(*) > 1`
+fn repeated_keys(binder: &mut Binder<'_>, table: &Arc<TableDef>, form: &IndexForm) -> Result<Query, SqlError> {
+    let rows = stored_rows(binder, table);
+    let BoundIndex { keys, predicate } = binder.index_over(table, form, &rows)?;
+    let not_null = keys
+        .iter()
+        .filter(|_| !form.nulls_not_distinct)
+        .map(|key| Expr::new(ExprKind::Is(Box::new(key.clone()), Test::NotNull), Type::BOOL));
+    let filter = Expr::and(predicate.into_iter().chain(not_null).collect());
+    let keys = select(binder, keys, vec![rows], Some(filter));
+    let rows = derived(binder, keys, None);
+    let keys: Vec<(Id, Expr)> = rows.columns.iter().map(|column| (binder.new_id(), column.expr())).collect();
+    let targets = keys.iter().map(|(id, key)| Expr::column(*id, key.ty)).collect();
+    let call = Call::new(Function::Builtin(builtins::function("count", &[]).expect("count(*) is built in")), vec![]);
+    let (id, count) =
+        (binder.new_id(), Aggregate { call, ty: Type::INT8, distinct: false, order: vec![], filter: None, ignores_nulls: false });
+    let having = Some(binary(binder, Expr::column(id, Type::INT8), ">", Expr::integer(1, Type::INT8))?);
+    let grouping = Some(Grouping { keys, aggregates: vec![(id, count)], ..Grouping::default() });
+    Ok(query_of(binder, Select { from: vec![from_item(rows)], grouping, having, targets, ..Select::default() }))
 }
 
-/// That two rows, whose columns are written so, are in an index and have the same key there.
-pub(crate) fn same_key(
-    table: &TableDef,
-    index: &IndexForm,
-    old: &dyn Fn(&str) -> Expr,
-    new: &dyn Fn(&str) -> Expr,
-) -> Result<Expr, SqlError> {
-    let mut conditions = vec![];
-    for key in &index.keys {
-        let key = key_expression(table, key)?;
-        let (old, new) = (of_row(&key, old), of_row(&key, new));
-        conditions.push(match index.nulls_not_distinct {
-            true => Expr::IsNotDistinctFrom(Box::new(old), Box::new(new)),
-            false => equal(old, new),
-        });
-    }
-    if let Some(predicate) = index.predicate.as_deref().map(parse_sql_expression).transpose()?.map(nested) {
-        conditions.extend([of_row(&predicate, old), of_row(&predicate, new)]);
-    }
-    Ok(all(conditions))
-}
-
-/// An expression over a table's columns, with these as a row has them.
-fn of_row(expr: &Expr, column: &dyn Fn(&str) -> Expr) -> Expr {
-    let mut expr = expr.clone();
-    let _: ControlFlow<()> = visit_expressions_mut(&mut expr, |expr| {
-        if let Expr::Identifier(ident) = expr {
-            *expr = column(&fold(ident));
-        }
-        ControlFlow::Continue(())
-    });
-    expr
+/// The conditions that rows of two relations with the table's columns are in a unique index, and have the same key there.
+pub(super) fn same_key(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDef>,
+    key: &UniqueKey,
+    [old, new]: [&Relation; 2],
+) -> Result<Vec<Expr>, SqlError> {
+    let Some(form) = table.constraints[key.ordinal as usize].kind.unique_form() else {
+        return key
+            .positions
+            .iter()
+            .map(|position| binary(binder, old.columns[*position].expr(), "=", new.columns[*position].expr()))
+            .collect();
+    };
+    let (old, new) = (binder.index_over(table, form, old)?, binder.index_over(table, form, new)?);
+    let same = |(old, new)| if form.nulls_not_distinct { not_distinct(binder, old, new) } else { binary(binder, old, "=", new) };
+    old.keys.into_iter().zip(new.keys).map(same).chain(old.predicate.into_iter().chain(new.predicate).map(Ok)).collect()
 }

@@ -2,39 +2,27 @@
 
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
-use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::array::{ArrayRef, BooleanArray};
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use datafusion::common::DFSchema;
-use datafusion::sql::sqlparser::ast::{Ident, Insert, OnInsert, SelectItem, SetExpr, Statement, With};
 use futures::StreamExt;
+use quire_binder::tree::{Action, Change, CheckKind, Insert, Source};
+use quire_binder::{Clause, Type};
 use quire_kit::cancel;
-use quire_types::{ConstraintKind, LockMode, PolicyCommand, TableDef};
+use quire_types::{ConstraintKind, LockMode, TableDef};
 
 use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::change_start::{Begun, Intent};
-use crate::dml::column_defaults::{calling_defaults, fill_default};
-use crate::dml::drawn_numbers;
-use crate::dml::generated_columns::check_insert;
-use crate::dml::inserted_parts;
+use crate::dml::column_defaults::read_drawn_numbers;
 use crate::dml::key_effects::KeyEffects;
-use crate::dml::point_statements::in_batches;
-use crate::dml::policy_checks::{Checked, PolicyChecks};
-use crate::dml::returning::{Replaced, Returning, Written};
+use crate::dml::returning::Written;
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
-use crate::dml::triggers::has_triggers;
+use crate::dml::triggers::{chosen, has_triggers};
 use crate::dml::upserted_rows;
-use crate::names::columns::{inserted_relation, named_columns};
-use crate::names::resolver::Resolver;
-use crate::names::updatable_views::ChangedRelation;
-use crate::planner::domain_checks::DomainChecks;
+use crate::lower::definitions::compile_stored;
+use crate::lower::domain_checks::DomainChecks;
 use crate::planner::query::{self, Query};
-use crate::planner::row_expressions;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::has_subquery;
-use crate::syntax::inserted_values::{each_by_itself, of_one_type, rows_as_selects, values_of_column};
-use crate::syntax::overriding;
-use crate::syntax::set_returning::makes_rows;
 use crate::table::permits::Purpose;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::pending_write::{PendingWrite, slices};
@@ -42,195 +30,66 @@ use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
 impl StatementContext {
-    /// What an INSERT adds rows to, at the current scope.
-    pub(crate) fn inserted(&self, insert: &Insert) -> Result<ChangedRelation, SqlError> {
-        let path = self.search_path();
-        let catalog = self.cell.get().catalog;
-        inserted_relation(insert, &Resolver { catalog: &catalog, search_path: &path })
-    }
-
-    /// The table that an INSERT names, be it a view.
-    pub(crate) fn insert_table(&self, insert: &Insert) -> Result<Arc<TableDef>, SqlError> {
-        Ok(self.inserted(insert)?.shown().clone())
-    }
-
-    /// What an INSERT does. `with` are queries that it reads by name.
-    pub(crate) async fn insert(
+    /// Runs an INSERT. Rows that nothing else has to see go to the table as the query computes them.
+    pub(super) async fn insert(
         &mut self,
-        mut insert: Insert,
-        with: Option<With>,
+        change: &Arc<Change>,
+        insert: &Insert,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
-        let overriding = overriding::take(&mut insert);
-        for (given, what) in [
-            (matches!(insert.on, Some(OnInsert::DuplicateKeyUpdate(_))), "ON DUPLICATE KEY UPDATE"),
-            (insert.overwrite || insert.replace_into || insert.ignore || insert.or.is_some(), "this form of INSERT"),
-        ] {
-            if given {
-                return Err(SqlError::unsupported(what));
+        let (table, targets, mut rows) = (change.table(), &insert.columns, vec![]);
+        if table.columns.is_empty() {
+            return Err(SqlError::unsupported("a row in a table without columns"));
+        }
+        if let Some(batches) = self.constant_rows(insert, &table)? {
+            for batch in batches {
+                rows.push(self.complete_in(&table, targets, &batch, transaction).await?);
             }
+            return self.put(change, rows, transaction).await;
         }
-        let relation = self.inserted(&insert)?;
-        // What the names and values are about.
-        let shown = relation.shown().clone();
-        inserted_parts::as_whole(&mut insert, &shown)?;
-        if relation.view.is_none() {
-            drawn_numbers::in_order_of_columns(&mut insert, &shown)?;
-        }
-        let mut targets = named_columns(&shown, &insert.columns)?;
-        let put = Put { relation, alias: insert.table_alias.map(|a| a.alias), on: insert.on, returning: insert.returning };
-        let Some(mut source) = insert.source else {
-            let empty = self.default_row(&put.relation.table, transaction).await?;
-            return self.put(put, vec![empty], transaction).await;
-        };
-        if let Some(mut with) = with {
-            with.cte_tables.extend(source.with.take().into_iter().flat_map(|own| own.cte_tables));
-            source.with = Some(with);
-        }
-        let mut ignored = vec![];
-        if let SetExpr::Values(rows) = source.body.as_mut() {
-            let given = rows.rows.first().map_or(0, |row| row.len()).min(targets.len());
-            ignored = check_insert(&shown, &targets[..given], Some(rows), overriding)?;
-            for row in &mut rows.rows {
-                cancel::check()?;
-                if row.len() > targets.len() {
-                    return Err(SqlError::syntax("INSERT has more expressions than target columns"));
-                }
-                if row.len() < targets.len() && !insert.columns.is_empty() {
-                    return Err(SqlError::syntax("INSERT has more target columns than expressions"));
-                }
-                for (expr, &target) in row.iter_mut().zip(&targets) {
-                    fill_default(expr, &shown.columns[target])?;
-                }
-            }
-            for (position, &target) in targets.iter().enumerate() {
-                values_of_column(rows, position, shown.columns[target].ty);
-            }
-        }
-        cancel::check()?;
-        let by_query = !matches!(source.body.as_ref(), SetExpr::Values(_));
-        if ignored.is_empty()
-            && let Some(rows) = self.constant_rows(&source, &shown, &targets)?
-        {
-            targets.truncate(rows.num_columns());
-            let rows = self.complete_in(&put.relation.table, &put.relation.places(&targets)?, &rows, transaction).await?;
-            return self.put(put, in_batches(&rows), transaction).await;
-        }
-        if let SetExpr::Values(rows) = source.body.as_mut() {
-            let types = || targets.iter().map(|&target| shown.columns[target].ty).enumerate();
-            types().for_each(|(position, ty)| each_by_itself(rows, position, ty));
-            let makes_more = matches!(rows.rows.as_slice(), [row] if row.iter().any(makes_rows));
-            if makes_more || rows.rows.iter().any(|row| row.iter().any(has_subquery)) {
-                *source.body = rows_as_selects(rows);
-            } else {
-                types().for_each(|(position, ty)| of_one_type(rows, position, ty));
-            }
-        }
-        cancel::check()?;
-        let query = query::plan_source(&self.context, Statement::Query(source)).await?;
-        let given = query.columns.len();
-        if given > targets.len() {
-            return Err(SqlError::syntax("INSERT has more expressions than target columns"));
-        }
-        if given < targets.len() {
-            if !insert.columns.is_empty() {
-                return Err(SqlError::syntax("INSERT has more target columns than expressions"));
-            }
-            targets.truncate(given);
-        }
-        if by_query {
-            ignored = check_insert(&shown, &targets, None, overriding)?;
-        }
-        // A position that no column has: the value is computed and left aside.
-        for position in ignored {
-            if let Some(target) = targets.get_mut(position) {
-                *target = usize::MAX;
-            }
-        }
-        let (table, targets) = (put.relation.table.clone(), put.relation.places(&targets)?);
-        let has_triggers = has_triggers(&table, transaction.catalog());
-        let is_plain = put.on.is_none() && put.returning.is_none() && put.relation.view.is_none();
-        let calls = has_triggers || !calling_defaults(&table, &targets, transaction.catalog())?.is_empty();
-        if is_plain && !self.cell.is_restricted(&table) && !calls {
-            let rows = self.insert_query(&table, targets, query, "INSERT", transaction).await?;
-            return Ok(Written::rows("INSERT", rows));
+        let query = query::plan(&self.context, &self.cell, self.change_query(change)?).await?;
+        let is_plain = matches!(change.action, Action::Insert(_, None)) && change.returning.is_none() && change.checks.is_empty();
+        if is_plain && !has_triggers(&table, transaction.catalog()) && self.calling_defaults(&table, targets)?.is_empty() {
+            return Ok(Written::rows("INSERT", self.insert_query(&table, targets.clone(), query, "INSERT", transaction).await?));
         }
         let (plan, mut stream) = Box::pin(self.start_distributed(&query, transaction)).await?;
         self.work.plan = Some(plan);
-        let mut rows = vec![];
         while let Some(batch) = stream.next().await {
-            let batch = self.complete_in(&table, &targets, &batch.map_err(datafusion_error)?, transaction).await?;
+            let batch = self.complete_in(&table, targets, &batch.map_err(datafusion_error)?, transaction).await?;
             self.engine.held_rows.push(&mut rows, batch)?;
         }
-        self.put(put, rows, transaction).await
+        self.put(change, rows, transaction).await
     }
 
-    /// Rows that are complete, into the table, with what the statement says beside.
-    async fn put(&mut self, put: Put, rows: Vec<RecordBatch>, transaction: &mut Transaction) -> Result<Written, SqlError> {
-        let Put { relation, alias, on, returning } = put;
-        let (table, shown, view) = (relation.table.clone(), relation.shown().clone(), relation.view.as_deref());
-        let checks = self.policy_checks((&table, view), PolicyCommand::Insert, Checked::New).await?;
+    /// Checks and writes rows that have all the table's columns.
+    async fn put(&mut self, change: &Arc<Change>, rows: Vec<RecordBatch>, transaction: &mut Transaction) -> Result<Written, SqlError> {
+        let table = change.table();
         for rows in &rows {
-            self.check_policies(checks.as_ref(), rows).await?;
+            self.enforce_checks(change, CheckKind::Inserted, rows).await?;
         }
-        let alias = alias.unwrap_or_else(|| Ident::with_quote('"', &shown.name));
-        let (written, replaced) = match on {
-            Some(OnInsert::OnConflict(_)) if table.is_partitioned() && view.is_some() => {
-                return Err(SqlError::unsupported("ON CONFLICT through a view of a partitioned table"));
-            }
-            Some(OnInsert::OnConflict(on)) => {
+        let (rows, replaced) = match (&change.action, &change.target.source) {
+            // Nothing conflicts in a view whose triggers insert the rows.
+            (Action::Insert(_, Some(_)), Source::Table(_)) => {
                 let _working_memory = self.engine.held_rows.reserve(upserted_rows::working_bytes(&rows))?;
-                let written = if table.is_partitioned() {
-                    self.insert_on_conflict_in_parts(&table, &alias, rows, on, transaction).await?
-                } else {
-                    let target = self.target_of(table.clone(), Some(alias.clone())).through(relation.view.clone());
-                    self.insert_on_conflict(target, rows, (on, None), transaction).await?
+                let upserted = match table.is_partitioned() {
+                    true => Box::pin(self.insert_on_conflict_in_parts(change, rows, transaction)).await?,
+                    false => Box::pin(self.insert_on_conflict(change, rows, None, transaction)).await?,
                 };
-                let (written, replaced) = written.in_order(&table)?;
-                (written, Replaced::Each(replaced))
+                upserted.in_order(&table)?
             }
-            _ => (self.insert_batches(&table, rows, "INSERT", transaction).await?, Replaced::All(false)),
+            _ => (self.insert_batches(&table, rows, "INSERT", transaction).await?, vec![]),
         };
-        if checks.is_some() && has_triggers(&table, transaction.catalog()) {
-            self.check_triggered(checks.as_ref(), &written, &replaced).await?;
-        }
-        let count = written.iter().map(|batch| batch.num_rows() as u64).sum();
-        let mut seen = vec![];
-        for rows in &written {
-            self.check_options(view, rows).await?;
-            if returning.is_some() {
-                let rows = self.as_shown(view, rows).await?;
-                self.engine.held_rows.push(&mut seen, rows)?;
+        let (mut count, may_have_changed) = (0, !change.checks.is_empty() && has_triggers(&table, transaction.catalog()));
+        for rows in &rows {
+            if may_have_changed {
+                // BEFORE triggers may have changed the inserted rows. UPDATE's policies have checked the replaced ones.
+                let is_new: BooleanArray = (count..count + rows.num_rows()).map(|row| Some(replaced.get(row) != Some(&true))).collect();
+                self.enforce_checks(change, CheckKind::Inserted, &chosen(rows, &is_new)?).await?;
             }
+            self.enforce_checks(change, CheckKind::View, rows).await?;
+            count += rows.num_rows();
         }
-        let returning = returning.map(|items| (Returning { table: shown, alias, items, joined: vec![], replaced }, seen));
-        Ok(Written { what: "INSERT", count, returning })
-    }
-
-    /// Checks the inserted rows against the policies again, as BEFORE triggers have left them. UPDATE's policies check the replaced rows.
-    async fn check_triggered(&self, checks: Option<&PolicyChecks>, written: &[RecordBatch], replaced: &Replaced) -> Result<(), SqlError> {
-        let mut first = 0;
-        for rows in written {
-            let inserted = match replaced {
-                Replaced::All(_) => rows.clone(),
-                Replaced::Each(each) => {
-                    let is_new: Vec<bool> = each[first..first + rows.num_rows()].iter().map(|is_replaced| !is_replaced).collect();
-                    filter_record_batch(rows, &is_new.into()).map_err(arrow_error)?
-                }
-            };
-            first += rows.num_rows();
-            self.check_policies(checks, &inserted).await?;
-        }
-        Ok(())
-    }
-
-    /// RETURNING of an INSERT.
-    pub(crate) fn insert_returning(&self, insert: &Insert) -> Result<Option<Returning>, SqlError> {
-        let Some(items) = &insert.returning else { return Ok(None) };
-        let table = self.insert_table(insert)?;
-        let own_name = || Ident::with_quote('"', &table.name);
-        let alias = insert.table_alias.as_ref().map_or_else(own_name, |a| a.alias.clone());
-        Ok(Some(Returning { table, alias, items: items.clone(), joined: vec![], replaced: Replaced::All(false) }))
+        Ok(Written { rows, replaced, ..Written::rows("INSERT", count as u64) })
     }
 
     /// Writes a query's rows; `targets` are the table positions of the query's columns.
@@ -318,7 +177,7 @@ impl StatementContext {
             home: self.statement_home(),
         };
         let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
-        let mut effects = KeyEffects::of(table, self.engine.references.to(table.id, transaction.catalog()));
+        let mut effects = KeyEffects::of(table, self.engine.references.to(table.id, transaction.catalog()), &self.cell)?;
         if !effects.is_empty() && self.replicates(transaction.catalog())? {
             effects = KeyEffects { excluding: effects.excluding, ..KeyEffects::default() };
         }
@@ -347,7 +206,7 @@ impl StatementContext {
 
     /// A query's batch as rows of the table: coerced, and the columns that it does not give filled with their defaults.
     pub(crate) async fn complete(&self, table: &TableDef, targets: &[usize], batch: &RecordBatch) -> Result<RecordBatch, SqlError> {
-        if batch.num_rows() < 2 || !drawn_numbers::are_read_by_defaults(table, targets) {
+        if batch.num_rows() < 2 || !read_drawn_numbers(table, targets) {
             return self.complete_by_columns(table, targets, batch).await;
         }
         let mut rows = vec![];
@@ -375,44 +234,22 @@ impl StatementContext {
         self.stored_columns(table)?.fill(rows)
     }
 
-    /// The table's CHECK constraints, and what its columns' domains ask for, ready to evaluate.
+    /// The table's CHECK constraints, its columns' domains and its partition bounds, ready to evaluate.
     pub(crate) fn compile_checks(&self, table: &TableDef) -> Result<Checks, SqlError> {
-        let mut domains = vec![];
+        let places = if table.is_partition() { self.places(table, &self.cell.catalog())? } else { vec![] };
+        let (state, mut domains, mut constraints) = (self.context.state_ref(), vec![], vec![]);
         for (position, column) in table.columns.iter().enumerate() {
-            if let Some(id) = column.domain.or(column.ty.element().unwrap_or(column.ty).of_user()) {
-                let checks = DomainChecks::of(id, &self.cell.types.get(), &self.context.state())?;
+            if column.domain.or(column.ty.element().unwrap_or(column.ty).of_user()).is_some() {
+                let checks = DomainChecks::of(&state.read(), &self.cell, Type::of_column(column, &self.cell.catalog()))?;
                 domains.extend((!checks.is_empty()).then_some((position, checks)));
             }
         }
-        let places = if table.is_partition() { self.places(table, &self.cell.catalog())? } else { vec![] };
-        Ok(Checks { constraints: self.compile_constraints(table)?, domains, places })
-    }
-
-    fn compile_constraints(&self, table: &TableDef) -> Result<Vec<Check>, SqlError> {
-        let mut checks = vec![];
-        if !table.constraints.iter().any(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
-            return Ok(checks);
-        }
-        let state = self.context.state();
-        let schema = DFSchema::try_from(table.arrow_schema().as_ref().clone()).map_err(datafusion_error)?;
         for constraint in &table.constraints {
             if let ConstraintKind::Check(sql) = &constraint.kind {
-                let expr = row_expressions::check(&state, sql, &schema)?;
-                let ty = expr.data_type(schema.as_arrow()).map_err(datafusion_error)?;
-                if ty != arrow::datatypes::DataType::Boolean {
-                    return Err(SqlError::new("42804", "argument of CHECK must be type boolean"));
-                }
-                checks.push(Check { name: constraint.name.clone(), expr });
+                let expr = compile_stored(&state.read(), &self.cell, table, sql, Clause::Check)?;
+                constraints.push(Check { name: constraint.name.clone(), expr });
             }
         }
-        Ok(checks)
+        Ok(Checks { constraints, domains, places })
     }
-}
-
-/// What an INSERT says beside its rows.
-struct Put {
-    relation: ChangedRelation,
-    alias: Option<Ident>,
-    on: Option<OnInsert>,
-    returning: Option<Vec<SelectItem>>,
 }

@@ -8,11 +8,12 @@ use arrow::array::{Array, BooleanArray};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
-use quire_types::{ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef};
+use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
-use crate::syntax::mentioned_columns::check_columns;
+use crate::lower::definitions::columns_read;
 use crate::table::unique_key::arrow_error;
+use crate::transaction::scope::ScopeCell;
 
 /// The keys of foreign keys, and what exclusion constraints compare, that one statement's rows have to do with.
 #[derive(Default)]
@@ -45,10 +46,10 @@ pub(crate) struct Incoming {
 
 impl KeyEffects {
     /// Nothing yet, for a statement on the table. `pointing` are the foreign keys that point there.
-    pub(crate) fn of(table: &TableDef, pointing: Vec<(Arc<TableDef>, ConstraintDef)>) -> KeyEffects {
+    pub(crate) fn of(table: &TableDef, pointing: Vec<(Arc<TableDef>, ConstraintDef)>, cell: &ScopeCell) -> Result<KeyEffects, SqlError> {
         let positions =
             |ids: &[ColumnId]| -> Vec<usize> { ids.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect() };
-        let mut effects = KeyEffects { excluding: Excluding::all_of(table), ..KeyEffects::default() };
+        let mut effects = KeyEffects { excluding: Excluding::all_of(table, cell)?, ..KeyEffects::default() };
         for (constraint, def) in table.constraints.iter().enumerate() {
             if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind {
                 let mixed = full.then(|| foreign_key_violated(table, &def.name).with_detail(MIXED));
@@ -68,7 +69,7 @@ impl KeyEffects {
                 effects.incoming.push(Incoming { positions: positions(&referenced), columns: referenced, changed: vec![] });
             }
         }
-        effects
+        Ok(effects)
     }
 
     /// True when none of them has to do with the statement.
@@ -150,19 +151,19 @@ pub(crate) struct Excluding {
 }
 
 impl Excluding {
-    /// Those of a table, for a statement that has written nothing yet.
-    fn all_of(table: &TableDef) -> Vec<Excluding> {
-        let reads = |form: &IndexForm| {
-            let named = form.texts().flat_map(|sql| check_columns(table, sql));
-            let read: Vec<_> = form.columns().chain(named).collect();
-            (0..table.columns.len()).filter(|at| read.contains(&table.columns[*at].id)).collect()
-        };
-        let constraints = table.constraints.iter().enumerate();
-        constraints
-            .filter_map(|(constraint, def)| {
-                Some(Excluding { constraint, positions: reads(def.kind.exclusion()?), added: vec![], may_be_outdated: false })
-            })
-            .collect()
+    /// The exclusion constraints of a table, for a statement that has written nothing yet.
+    fn all_of(table: &TableDef, cell: &ScopeCell) -> Result<Vec<Excluding>, SqlError> {
+        let mut all = vec![];
+        for (constraint, def) in table.constraints.iter().enumerate() {
+            let Some(form) = def.kind.exclusion() else { continue };
+            let mut read: Vec<ColumnId> = form.columns().collect();
+            for sql in form.texts() {
+                read.extend(columns_read(cell, table, sql)?);
+            }
+            let positions = (0..table.columns.len()).filter(|at| read.contains(&table.columns[*at].id)).collect();
+            all.push(Excluding { constraint, positions, added: vec![], may_be_outdated: false });
+        }
+        Ok(all)
     }
 
     /// Whether an UPDATE of these columns can make a difference.

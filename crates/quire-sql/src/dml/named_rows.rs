@@ -3,20 +3,11 @@
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
-use arrow::compute::concat;
 use arrow::record_batch::RecordBatch;
-use datafusion::sql::sqlparser::ast::{
-    Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName, OnConflict, OnConflictAction, OnInsert, SetExpr,
-    Statement, TableFactor, TableObject, TableWithJoins, Update,
-};
-use quire_types::{LockMode, LockName, TableDef, TableId};
+use quire_binder::tree::{Action, ConflictTarget, Expr, Insert, Relation, Source, Statement};
+use quire_types::{LockMode, LockName, TableDef, TableId, concatenated};
 
-use crate::dml::on_conflict::arbiters;
-use crate::dml::point_statements::{RowsByKey, literal, plain_values};
-use crate::names::columns::named_columns;
-use crate::names::resolver::Resolver;
-use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::fold;
+use crate::dml::point_statements::{RowsByKey, below_assignment, compared};
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::key_locks::key_names;
 use crate::transaction::row_locks::row_key;
@@ -40,66 +31,38 @@ impl NamedRows {
         let mode = if set.is_some() { LockMode::Update } else { LockMode::Delete };
         Some(NamedRows { table: table.id, names: key_names(table.id, &rows.key, &rows.wanted).ok()?, mode })
     }
-}
 
-impl StatementContext {
-    /// The rows that a statement names, by the definitions that were known last. If a name means something else by the time it runs, the
-    /// statement has waited for nothing, and that is all.
-    pub(crate) fn named_rows(&self, statement: &Statement) -> Option<NamedRows> {
-        match statement {
-            Statement::Insert(Insert { table: TableObject::TableName(name), on: Some(OnInsert::OnConflict(on)), .. }) => {
-                let table = self.known_table(name).filter(|_| matches!(on.action, OnConflictAction::DoUpdate(_)))?;
-                Some(NamedRows { table: table.id, names: upserted(statement, on, &table)?, mode: LockMode::Update })
+    /// The rows that a statement names. If its table is another one by the time it runs, the statement has only waited for nothing.
+    pub(crate) fn of(statement: &Statement) -> Option<NamedRows> {
+        let Statement::Change(change) = statement else { return None };
+        let Source::Table(table) = &change.target.source else { return None };
+        let by_key = |set| NamedRows::by_key(&table.def, &RowsByKey::named_by(change.filter.as_ref()?, &change.target, &table.def)?, set);
+        match &change.action {
+            Action::Insert(insert, Some(conflict)) if conflict.update.is_some() => {
+                let names = upserted(insert, &conflict.target, &change.target, &table.def)?;
+                Some(NamedRows { table: table.def.id, names, mode: LockMode::Update })
             }
-            Statement::Update(Update { table, assignments, from: None, selection: Some(selection), .. }) => {
-                let (table, rows) = self.rows_by_key(table, selection)?;
-                let position = |assignment: &Assignment| match &assignment.target {
-                    AssignmentTarget::ColumnName(name) => table.column_index(&fold(name.0.first()?.as_ident()?)),
-                    AssignmentTarget::Tuple(_) => None,
-                };
-                NamedRows::by_key(&table, &rows, Some(&assignments.iter().map(position).collect::<Option<Vec<_>>>()?))
-            }
-            Statement::Delete(Delete { from, using: None, selection: Some(selection), .. }) => {
-                let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = from;
-                let (table, rows) = self.rows_by_key(from.first()?, selection)?;
-                NamedRows::by_key(&table, &rows, None)
-            }
-            _ => None,
+            Action::Update(set) => by_key(Some(set.columns.as_slice())),
+            Action::Delete => by_key(None),
+            Action::Insert(..) | Action::Merge(_) => None,
         }
-    }
-
-    fn rows_by_key(&self, target: &TableWithJoins, selection: &Expr) -> Option<(Arc<TableDef>, RowsByKey)> {
-        let TableFactor::Table { name, alias, .. } = &target.relation else { return None };
-        let table = self.known_table(name)?;
-        let alias = alias.as_ref().map_or_else(|| Ident::with_quote('"', &table.name), |alias| alias.name.clone());
-        let rows = RowsByKey::named_by(selection, &table, &alias)?;
-        Some((table, rows))
-    }
-
-    fn known_table(&self, name: &ObjectName) -> Option<Arc<TableDef>> {
-        let view = self.latest_view()?;
-        let path = self.search_path();
-        Resolver { catalog: &view.catalog, search_path: &path }.find_table(name).ok().flatten()
     }
 }
 
 /// The rows that have, or will have, the keys of VALUES.
-fn upserted(statement: &Statement, on: &OnConflict, table: &TableDef) -> Option<Vec<LockName>> {
-    let Statement::Insert(insert) = statement else { return None };
-    let source = insert.source.as_ref()?;
-    let SetExpr::Values(_) = source.body.as_ref() else { return None };
-    let values = plain_values(source)?;
-    let targets = named_columns(table, &insert.columns).ok()?;
-    let schema = table.arrow_schema();
-    let key = arbiters(table, UniqueKey::of(table).ok()?, on.conflict_target.as_ref(), true).ok()?.pop();
-    let key = key.filter(|key| row_key(table) == Some(key.ordinal))?;
-    let column = |position: &usize| -> Option<ArrayRef> {
-        let at = targets.iter().position(|target| target == position)?;
-        let ty = table.columns[*position].ty;
-        let values = values.rows.iter().map(|row| literal(row.get(at)?, ty)).collect::<Option<Vec<ArrayRef>>>()?;
-        concat(&values.iter().map(AsRef::as_ref).collect::<Vec<_>>()).ok()
+fn upserted(insert: &Insert, target: &ConflictTarget, relation: &Relation, table: &TableDef) -> Option<Vec<LockName>> {
+    let key = UniqueKey::of(table).ok()?.into_iter().find(|key| row_key(table) == Some(key.ordinal))?;
+    let has = |keys: &[Expr], position: &usize| keys.iter().any(|key| key.as_column() == Some(relation.columns[*position].id));
+    let is_arbiter = match target {
+        ConflictTarget::Index { keys, .. } => keys.len() == key.positions.len() && key.positions.iter().all(|position| has(keys, position)),
+        ConflictTarget::Constraint(name) => *name == key.name,
+        ConflictTarget::Any => false,
     };
-    let columns = key.positions.iter().map(column).collect::<Option<Vec<ArrayRef>>>()?;
-    let keys = RecordBatch::try_new(Arc::new(schema.project(&key.positions).ok()?), columns).ok()?;
+    let column = |position: &usize| -> Option<ArrayRef> {
+        let (at, ty) = (insert.columns.iter().position(|target| target == position)?, table.columns[*position].ty);
+        concatenated(&insert.rows.iter().map(|row| compared(below_assignment(row.get(at)?, ty), ty)).collect::<Option<Vec<_>>>()?).ok()
+    };
+    let columns = key.positions.iter().map(column).collect::<Option<Vec<ArrayRef>>>().filter(|_| is_arbiter)?;
+    let keys = RecordBatch::try_new(Arc::new(table.arrow_schema().project(&key.positions).ok()?), columns).ok()?;
     key_names(table.id, &key, &keys).ok()
 }

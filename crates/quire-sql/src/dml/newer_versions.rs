@@ -5,23 +5,24 @@
 //! the changed ones. Where a key is gone, or the table has none, any newer row may be the new version, and all that meet the condition count.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use arrow::array::BooleanArray;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Query, SetExpr, Statement};
+use quire_binder::tree::{Change, Expr, HiddenColumn, Relation};
+use quire_binder::{Binder, Type};
 use quire_scan::OWN_SEGMENT_ROWS;
-use quire_types::{LockMode, LockName, ROW_ID_FIELD, RowId};
+use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
+use crate::dml::own_queries::binary;
 use crate::dml::table_writer::WriteTarget;
 use crate::dml::triggers::chosen;
 use crate::dml::update_delete::{row_ids, table_rows};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::number;
-use crate::syntax::expressions::{both, column_of};
 use crate::table::unique_key::arrow_error;
 use crate::transaction::key_locks::key_names;
 use crate::transaction::row_locks::concurrent;
@@ -30,9 +31,8 @@ use crate::transaction::state::Transaction;
 
 /// What a statement needs to find the new versions of rows.
 pub(crate) struct NewerVersions {
-    /// The query that has found the rows, what it calls the table, and the scope in which it ran.
-    query: Box<Query>,
-    alias: Ident,
+    /// The statement, and the scope in which its query ran.
+    statement: Arc<Change>,
     scope: Scope,
     /// The rows that have turned out to be changed, in the table's schema.
     changed: Vec<RecordBatch>,
@@ -41,15 +41,15 @@ pub(crate) struct NewerVersions {
 }
 
 impl NewerVersions {
-    pub(crate) fn new(query: Box<Query>, alias: Ident, scope: Scope) -> NewerVersions {
-        NewerVersions { query, alias, scope, changed: vec![], wanted: None }
+    pub(crate) fn new(statement: Arc<Change>, scope: Scope) -> NewerVersions {
+        NewerVersions { statement, scope, changed: vec![], wanted: None }
     }
 }
 
 /// The condition that a relation's row is a committed one, with this id or a later one.
-pub(super) fn is_newer(alias: &Ident, from: RowId) -> Expr {
-    let compared = |op, id: u64| Expr::BinaryOp { left: Box::new(column_of(alias, ROW_ID_FIELD)), op, right: Box::new(number(id as i64)) };
-    both(compared(BinaryOperator::GtEq, from.0), compared(BinaryOperator::Lt, OWN_SEGMENT_ROWS))
+pub(super) fn is_newer(binder: &mut Binder<'_>, rows: &Relation, from: RowId) -> Result<Expr, SqlError> {
+    let mut compared = |operator, id: u64| binary(binder, rows.hidden(HiddenColumn::RowId), operator, Expr::integer(id as i64, Type::INT8));
+    Ok(Expr::and(vec![compared(">=", from.0)?, compared("<", OWN_SEGMENT_ROWS)?]))
 }
 
 impl StatementContext {
@@ -112,13 +112,12 @@ impl StatementContext {
             return Err(transaction.locks().restart(concurrent("update")));
         }
         let from = before.as_ref().unwrap_or(&newer.scope.view).tables.get(&table.id).map(|rows| rows.next_row_id).unwrap_or_default();
-        let mut select = newer.query.clone();
-        let SetExpr::Select(body) = select.body.as_mut() else { return Err(SqlError::internal("rows are not found by a SELECT")) };
-        let conditions = body.selection.take().map(|condition| Expr::Nested(Box::new(condition)));
-        body.selection = [is_newer(&newer.alias, from)].into_iter().chain(conditions).reduce(both);
+        let mut again = newer.statement.as_ref().clone();
+        let is_newer = self.compose(|binder| is_newer(binder, &again.target, from))?;
+        again.filter = Some(Expr::and(std::iter::once(is_newer).chain(again.filter.take()).collect()));
         newer.scope.target_view = Some(view);
         self.cell.set(newer.scope.clone());
-        let planned = query::plan(&self.context, Statement::Query(select)).await?;
+        let planned = query::plan(&self.context, &self.cell, self.change_query(&again)?).await?;
         Ok(Some(self.start(&planned, transaction).await?.1))
     }
 }

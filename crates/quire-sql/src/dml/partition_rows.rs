@@ -5,16 +5,16 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array};
 use arrow::compute::{cast, take_record_batch};
 use arrow::record_batch::RecordBatch;
-use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
+use quire_binder::Clause;
 use quire_functions::quoted;
 use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 
 use crate::base::errors::datafusion_error;
+use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::parse_sql_expression;
 use crate::table::partitions::{Partitions, part_type};
-use crate::values::Home;
+use crate::values::TimeContext;
 use crate::{SqlError, values};
 
 /// How the key of a partitioned table is made of rows.
@@ -90,8 +90,7 @@ impl StatementContext {
                 of.column_index(name).map(Source::Column).ok_or_else(|| missing(name, of))
             }
             KeyPart::Expression { sql, .. } => {
-                let schema = DFSchema::try_from(of.arrow_schema_nullable().as_ref().clone()).map_err(datafusion_error)?;
-                self.physical(parse_sql_expression(sql)?, &schema).map(Source::Expression)
+                compile_stored(&self.context.state_ref().read(), &self.cell, of, sql, Clause::PartitionKey).map(Source::Expression)
             }
         };
         let parts = key.parts.iter().map(|part| Ok((source(&part.part)?, part_type(table, &part.part))));
@@ -143,7 +142,7 @@ impl StatementContext {
 }
 
 /// 23514.
-fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &Home<'_>) -> SqlError {
+fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &TimeContext<'_>) -> SqlError {
     let parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
     let (mut names, mut shown) = (vec![], vec![]);
     for (part, values) in parts.zip(keys) {

@@ -1,51 +1,42 @@
-//! Statements that name rows by a key of an index, or by their values, run without a plan: `SELECT columns FROM t WHERE key = 1`,
-//! UPDATE and DELETE with such a WHERE, `INSERT … VALUES`. Applications send little else, and planning one costs many times what running it does.
+//! Statements that name rows by a key of an index run without a plan: `SELECT columns FROM t WHERE key = 1`, and UPDATE and DELETE with
+//! such a WHERE. Applications send little else, and planning one costs many times what running it does.
 //!
-//! Whatever is not exactly of these shapes is planned; so is a value that its column's type cannot read, for the planner's word on it.
+//! Any other shape is planned, and so is a value that the column's type cannot hold.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BooleanArray, Int64Array, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray, UInt32Array};
 use arrow::compute::{filter_record_batch, take_record_batch};
-use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Ident, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor,
-    UnaryOperator, Value, Values,
-};
+use datafusion::sql::sqlparser::ast;
 use futures::stream;
+use quire_binder::tree::{
+    Body, CastContext, Constant, Expr, ExprKind, FromItem, Query, Relation, RowLock, Select, Source, Statement, Table,
+};
+use quire_binder::{Options, Type};
 use quire_scan::{OwnRows, row_id_field};
-use quire_types::{ColumnId, SqlType, TableDef};
+use quire_types::{Catalog, ColumnId, SqlType, TableDef};
 
 use crate::SqlError;
+use crate::base::constants;
 use crate::base::errors::{datafusion_error, scan_error};
-use crate::base::result::OutputColumn;
+use crate::base::result::{OutputColumn, ParamValue, output_columns};
 use crate::dml::response::Response;
 use crate::execution::guarded_operators::are_small;
-use crate::names::resolver::Resolver;
+use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
-use crate::planner::{query, row_expressions};
-use crate::syntax::ast::negated;
-use crate::syntax::column_names::name_columns;
-use crate::syntax::identifiers::fold;
-use crate::syntax::queries;
-use crate::syntax::tokens_locking::{Clause, RowLock};
-use crate::syntax::type_names::sql_type;
-use crate::syntax::user_calls::calls_function;
 use crate::table::lookup::{Found, Lookup, equal_rows};
 use crate::table::permits::Purpose;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::row_handles::locking_key;
 use crate::transaction::row_locks::FoundRows;
-use crate::values::{ColumnBuilder, Home, is_relative};
+use crate::values::{TimeContext, write_text};
 
 /// `INSERT … VALUES` of more rows is looked at only to insert them.
 const ROWS_MAX: usize = 64;
-/// Rows of VALUES that are written at once.
-const BATCH_ROWS: usize = 8192;
 
 /// Rows of a table, by a key of one of its indexes.
 pub(crate) struct RowsByKey {
@@ -59,94 +50,141 @@ pub(crate) struct RowsByKey {
 
 impl RowsByKey {
     /// The rows that a WHERE names by constants.
-    pub(crate) fn named_by(selection: &Expr, table: &TableDef, alias: &Ident) -> Option<RowsByKey> {
-        let named = NamedKey::of(selection, table, alias)?;
-        let values = |positions: &[usize], values: &[&Expr]| -> Option<RecordBatch> {
-            let columns = positions.iter().zip(values).map(|(position, value)| compared(value, table.columns[*position].ty));
-            let columns: Vec<ArrayRef> = columns.collect::<Option<_>>()?;
-            RecordBatch::try_new(Arc::new(table.arrow_schema().project(positions).ok()?), columns).ok()
-        };
-        let wanted = values(&named.key.positions, &named.values)?;
-        let (positions, others): (Vec<usize>, Vec<&Expr>) = named.rest.iter().copied().unzip();
-        let rest = match positions.is_empty() {
-            true => None,
-            false => {
-                let others = values(&positions, &others)?;
-                Some((positions, others))
-            }
-        };
-        Some(RowsByKey { key: Arc::new(named.key), unique: named.unique, wanted, rest })
+    pub(crate) fn named_by(filter: &Expr, relation: &Relation, table: &TableDef) -> Option<RowsByKey> {
+        KeyCondition::of(filter, relation, table)?.rows(&[])
     }
 }
 
-/// A key of an index, and what a WHERE says that its columns equal.
-pub(crate) struct NamedKey<'a> {
-    pub(crate) key: UniqueKey,
+/// A WHERE that says what each column of a key equals, and at most what other columns equal.
+pub(crate) struct KeyCondition {
+    pub(crate) key: Arc<UniqueKey>,
     pub(crate) unique: bool,
-    /// In the order of the key's columns.
-    pub(crate) values: Vec<&'a Expr>,
-    /// Other columns of which the WHERE says so.
-    pub(crate) rest: Vec<(usize, &'a Expr)>,
+    of_key: Comparands,
+    rest: Option<(Vec<usize>, Comparands)>,
 }
 
-impl<'a> NamedKey<'a> {
-    /// `None` when the WHERE does not say of each column of a key what it equals, or says anything but what columns equal.
-    pub(crate) fn of(selection: &'a Expr, table: &TableDef, alias: &Ident) -> Option<NamedKey<'a>> {
-        let mut equals = vec![];
-        conjuncts(selection, table, alias, &mut equals)?;
-        // Some are looked for by keys of their own, if they are in an index.
-        let is_known = |position: usize, in_key: bool| {
-            let ty = table.columns[position].ty;
-            can_be_looked_up(ty) || in_key && ty.has_keys()
-        };
-        if !equals.iter().all(|(position, _)| is_known(*position, true)) {
-            return None;
-        }
-        let position = |id: &ColumnId| table.columns.iter().position(|c| c.id == *id);
-        let given = |columns: &[ColumnId]| columns.iter().all(|id| position(id).is_some_and(|p| equals.iter().any(|(e, _)| *e == p)));
+/// What some columns are compared with.
+struct Comparands(SchemaRef, Vec<Comparand>);
+
+enum Comparand {
+    Constant(ArrayRef),
+    /// The parameter's place, and the column's type.
+    Parameter(usize, SqlType),
+}
+
+impl KeyCondition {
+    pub(crate) fn of(filter: &Expr, relation: &Relation, table: &TableDef) -> Option<KeyCondition> {
+        let equals = equalities(filter, relation, table)?;
+        let given = |columns: &[ColumnId]| columns.iter().all(|id| equals.iter().any(|(position, _)| table.columns[*position].id == *id));
         let unique = table.certain_keys().find(|(_, _, columns)| given(columns)).map(|key| (key, true));
-        // One that begins with an expression has no columns to look by.
+        // An index that begins with an expression has no columns to look by.
         let other =
             || table.indexes().filter(|(_, _, columns)| !columns.is_empty() && given(columns)).max_by_key(|(_, _, columns)| columns.len());
         let ((ordinal, name, columns), unique) = unique.or_else(|| other().map(|key| (key, false)))?;
-        let key = UniqueKey::over(table, ordinal, name, columns).ok()?;
-        let value = |position: &usize| equals.iter().find(|(p, _)| p == position).map(|(_, value)| *value);
-        let values = key.positions.iter().map(value).collect::<Option<_>>()?;
-        let rest: Vec<(usize, &Expr)> = equals.iter().filter(|(p, _)| !key.positions.contains(p)).copied().collect();
-        rest.iter().all(|(position, _)| is_known(*position, false)).then_some(NamedKey { key, unique, values, rest })
+        let (key, schema) = (UniqueKey::over(table, ordinal, name, columns).ok()?, table.arrow_schema());
+        let comparand = |position: &usize| {
+            let ((_, value), ty) = (equals.iter().find(|(known, _)| known == position)?, table.columns[*position].ty);
+            // An index has keys of its own for some other types.
+            let is_searchable = can_be_looked_up(ty) || ty.has_keys() && key.positions.contains(position);
+            match comparand(value, ty).filter(|_| is_searchable)?.kind {
+                ExprKind::Parameter(place) => Some(Comparand::Parameter(place, ty)),
+                _ => compared(value, ty).map(Comparand::Constant),
+            }
+        };
+        let comparands = |positions: &[usize]| {
+            Some(Comparands(Arc::new(schema.project(positions).ok()?), positions.iter().map(comparand).collect::<Option<_>>()?))
+        };
+        let others: Vec<usize> =
+            equals.iter().map(|(position, _)| *position).filter(|position| !key.positions.contains(position)).collect();
+        let (of_key, rest) = (comparands(&key.positions)?, if others.is_empty() { None } else { Some(comparands(&others)?) });
+        Some(KeyCondition { key: Arc::new(key), unique, of_key, rest: rest.map(|rest| (others, rest)) })
+    }
+
+    /// The rows for these parameters; `None` if one is NULL or no value of its column's type.
+    pub(crate) fn rows(&self, parameters: &[ParamValue]) -> Option<RowsByKey> {
+        let batch = |Comparands(schema, comparands): &Comparands| {
+            let columns = comparands.iter().map(|comparand| match comparand {
+                Comparand::Constant(value) => Some(value.clone()),
+                Comparand::Parameter(place, ty) => compared_parameter(parameters.get(*place)?, *ty),
+            });
+            RecordBatch::try_new(schema.clone(), columns.collect::<Option<_>>()?).ok()
+        };
+        let rest = match &self.rest {
+            Some((positions, comparands)) => Some((positions.clone(), batch(comparands)?)),
+            None => None,
+        };
+        Some(RowsByKey { key: self.key.clone(), unique: self.unique, wanted: batch(&self.of_key)?, rest })
+    }
+}
+
+/// A SELECT of plain columns of rows by a key: the table, the condition, and the positions of the columns.
+pub(crate) fn select_by_key(query: &Query) -> Option<(&Table, KeyCondition, Vec<usize>)> {
+    let (select, relation, filter) = filtered_relation(query)?;
+    let (Source::Table(table), Select { grouping: None, having: None, distinct: None, .. }) = (&relation.source, select) else {
+        return None;
+    };
+    let has_more = !query.order.is_empty() || query.limit.is_some() || query.offset.is_some() || select.targets.is_empty();
+    if has_more || table.policy.is_some() || table.sample.is_some() || !table.def.stands_alone() {
+        return None;
+    }
+    let condition = KeyCondition::of(filter, relation, &table.def)?;
+    Some((table, condition, select.targets.iter().map(|target| position_of(target, relation)).collect::<Option<_>>()?))
+}
+
+/// The only relation of a SELECT, and its WHERE.
+pub(crate) fn filtered_relation(query: &Query) -> Option<(&Select, &Relation, &Expr)> {
+    let Body::Select(select) = &query.body else { return None };
+    let ([FromItem::Relation(relation)], Some(filter), []) = (&select.from[..], &select.filter, &query.with[..]) else { return None };
+    Some((select, relation, filter))
+}
+
+/// Whether a statement is worth binding before it runs: it has a few rows of VALUES, or only equalities in its WHERE.
+fn may_name_rows(statement: &ast::Statement) -> bool {
+    let filter = match statement {
+        ast::Statement::Query(query) => query
+            .body
+            .as_select()
+            .filter(|select| select.from.len() == 1 && select.from[0].joins.is_empty())
+            .and_then(|select| select.selection.as_ref()),
+        ast::Statement::Update(ast::Update { from: None, selection, .. })
+        | ast::Statement::Delete(ast::Delete { using: None, selection, .. }) => selection.as_ref(),
+        ast::Statement::Insert(ast::Insert { source: Some(source), .. }) => {
+            return matches!(&*source.body, ast::SetExpr::Values(values) if values.rows.len() <= ROWS_MAX);
+        }
+        _ => None,
+    };
+    filter.is_some_and(has_only_equalities)
+}
+
+#[recursive::recursive]
+fn has_only_equalities(filter: &ast::Expr) -> bool {
+    match filter {
+        ast::Expr::Nested(inner) => has_only_equalities(inner),
+        ast::Expr::BinaryOp { left, op: ast::BinaryOperator::And, right } => has_only_equalities(right) && has_only_equalities(left),
+        _ => matches!(filter, ast::Expr::BinaryOp { op: ast::BinaryOperator::Eq, .. }),
     }
 }
 
 impl StatementContext {
-    /// A SELECT of plain columns of rows by a key, which may lock them; `None` when the statement is anything else.
-    pub(crate) async fn select_row(&mut self, statement: &Statement) -> Result<Option<Response>, SqlError> {
-        let Statement::Query(query) = statement else { return Ok(None) };
-        let Some(parts) = plain_or_locking_select(query) else { return Ok(None) };
-        let path = self.search_path();
-        let scope = self.cell.get();
-        if scope.reads.is_some() {
-            // What a plan reads is certified.
-            return Ok(None);
-        }
-        let Ok(Some(table)) = (Resolver { catalog: &scope.catalog, search_path: &path }).find_table(&parts.table) else { return Ok(None) };
-        if !table.stands_alone() || self.cell.is_restricted(&table) {
-            return Ok(None);
-        }
-        let alias = parts.alias.unwrap_or_else(|| Ident::with_quote('"', &table.name));
-        let Some(columns) = plain_columns(&parts.items, &table, &alias) else { return Ok(None) };
-        let Some(wanted) = RowsByKey::named_by(&parts.selection, &table, &alias) else { return Ok(None) };
-        let clauses: Vec<Clause> = query.locks.iter().map(Clause::read).collect();
-        if !clauses.iter().all(|clause| clause.applies_to(Some(fold(&alias).as_str()))) {
-            return Ok(None);
-        }
-        let found = match clauses.iter().map(|clause| clause.lock).reduce(RowLock::and) {
-            Some(lock) => Box::pin(self.find_and_lock(&table, &wanted, &columns, lock)).await?,
-            None => self.find_rows(&table, &wanted, &columns).await?,
+    /// Binds a statement that may name its rows before it has a snapshot, to decide where it runs and what it locks first. If the
+    /// statement is wrong, it says so when it runs.
+    pub(crate) fn preview(&self, statement: &ast::Statement, parameters: &Parameters, catalog: Arc<Catalog>) -> Option<Statement> {
+        let env = may_name_rows(statement).then(|| parameters.environment(&self.cell).with_catalog(catalog))?;
+        let mut bound = parameters.bind_statement(&mut parameters.binder(&env, Options::default()), statement).ok()?;
+        parameters.substitute(&mut bound, &env).ok().map(|()| bound)
+    }
+
+    /// Runs a SELECT by a key, which may lock its rows; `None` if the query is anything else.
+    pub(crate) async fn select_row(&mut self, query: &Query) -> Result<Option<Response>, SqlError> {
+        // Only a plan says what it has read, which SERIALIZABLE has to know.
+        let found = select_by_key(query).filter(|_| self.cell.with(|scope| scope.reads.is_none()));
+        let Some((table, condition, columns)) = found else { return Ok(None) };
+        let Some(wanted) = condition.rows(&[]) else { return Ok(None) };
+        let found = match table.lock {
+            Some(lock) => Box::pin(self.find_and_lock(&table.def.0, &wanted, &columns, lock)).await?,
+            None => self.find_rows(&table.def.0, &wanted, &columns).await?,
         };
-        let schema = Arc::new(table.arrow_schema().project(&columns).map_err(arrow_error)?);
-        let names = name_columns(&mut statement.clone());
-        let output = Arc::new(query::output_columns(&schema, &names));
-        Ok(Some(self.found_response(found, schema, output)))
+        Ok(Some(self.found_response(found, output_columns(&query.columns, &self.cell.catalog()))))
     }
 
     /// The rows by a key that a locking clause gets.
@@ -175,8 +213,9 @@ impl StatementContext {
     }
 
     /// Rows that were found, as the result of a SELECT.
-    pub(crate) fn found_response(&self, found: Vec<Found>, schema: SchemaRef, output: Arc<Vec<OutputColumn>>) -> Response {
+    pub(crate) fn found_response(&self, found: Vec<Found>, output: Arc<Vec<OutputColumn>>) -> Response {
         let is_small = are_small(found.iter().map(|found| &found.rows));
+        let schema = found.first().map_or_else(|| Arc::new(Schema::empty()), |found| found.rows.schema());
         let batches: Vec<_> = found.into_iter().map(|found| Ok(found.rows)).collect();
         let stream = Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(batches)));
         Response::Rows(self.rows(output, stream, "SELECT", true).at_hand(is_small))
@@ -232,52 +271,6 @@ impl StatementContext {
         }
         Ok(batches)
     }
-
-    /// Expressions over a table's columns, ready to evaluate.
-    pub(crate) fn over_table(&self, table: &TableDef, values: &[Expr]) -> Result<Vec<Arc<dyn PhysicalExpr>>, SqlError> {
-        row_expressions::over_table(&self.context.state_ref().read(), table, values)
-    }
-
-    /// The rows of VALUES, each value in the type of its column (or, where it is no constant, in its own); `None` when it takes a plan.
-    pub(crate) fn constant_rows(&self, source: &Query, table: &TableDef, targets: &[usize]) -> Result<Option<RecordBatch>, SqlError> {
-        let Some(values) = values_alone(source) else { return Ok(None) };
-        let width = values.rows.first().map_or(0, |row| row.len());
-        if width == 0 || width > targets.len() || values.rows.iter().any(|row| row.len() != width) {
-            return Ok(None);
-        }
-        let home = self.statement_home();
-        let (mut fields, mut columns, mut calls) = (vec![], vec![], vec![]);
-        for (i, &target) in targets.iter().take(width).enumerate() {
-            let column = &table.columns[target];
-            let literals: Option<Vec<Literal>> = values.rows.iter().map(|row| Literal::at_home(&row[i], column.ty)).collect();
-            if let Some(array) = literals.and_then(|literals| read(&literals, column.ty, &home)) {
-                fields.push(column.ty.field(&column.name, true));
-                columns.push(Some(array));
-                continue;
-            }
-            // A call, say; one that looks into a table does not get here.
-            let [row] = values.rows.as_slice() else { return Ok(None) };
-            if !matches!(row[i], Expr::Function(_)) || calls_function(&row[i]) {
-                return Ok(None);
-            }
-            let Ok(expr) = self.physical(row[i].clone(), &DFSchema::empty()) else { return Ok(None) };
-            let Ok(field) = expr.return_field(&Schema::empty()) else { return Ok(None) };
-            fields.push(field.as_ref().clone().with_name(&column.name).with_nullable(true));
-            columns.push(None);
-            calls.push((i, expr));
-        }
-        // Only now is it certain that they need not be called again: one may take a value from a sequence.
-        let one = RecordBatch::try_from_iter([("", Arc::new(Int64Array::from(vec![0])) as ArrayRef)]).map_err(arrow_error)?;
-        for (i, expr) in calls {
-            columns[i] = Some(expr.evaluate(&one).and_then(|v| v.into_array(1)).map_err(datafusion_error)?);
-        }
-        RecordBatch::try_new(Arc::new(Schema::new(fields)), columns.into_iter().flatten().collect()).map(Some).map_err(arrow_error)
-    }
-
-    /// An expression over some columns, ready to evaluate.
-    pub(crate) fn physical(&self, expr: Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
-        row_expressions::physical(&self.context.state_ref().read(), expr, schema)
-    }
 }
 
 /// The types of which two values are equal exactly when the same row encoding is: not floats, whose zero has two signs, and not intervals.
@@ -285,231 +278,103 @@ pub(crate) fn can_be_looked_up(ty: SqlType) -> bool {
     !matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Interval | SqlType::Array(_) | SqlType::Composite(_)) && !ty.has_own_order()
 }
 
-/// A constant, as text that its column's type reads.
-enum Literal {
-    Null,
-    Text(String),
-}
-
-impl Literal {
-    fn of(expr: &Expr, ty: SqlType) -> Option<Literal> {
-        match expr {
-            _ if ty.element().is_some_and(is_of_session) => None,
-            Expr::Nested(inner) => Literal::of(inner, ty),
-            Expr::Cast { expr, data_type, .. } if sql_type(data_type).is_ok_and(|cast| cast == ty) => Literal::of(expr, ty),
-            Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match Literal::of(expr, ty)? {
-                Literal::Text(digits) if is_number(ty) && matches!(**expr, Expr::Value(_)) && !digits.starts_with('-') => {
-                    Some(Literal::Text(negated(&digits)))
-                }
-                Literal::Text(digits) if is_number(ty) && !digits.starts_with('-') => Some(Literal::Text(format!("-{digits}"))),
-                _ => None,
-            },
-            Expr::Value(value) => match &value.value {
-                Value::Null => Some(Literal::Null),
-                Value::Number(digits, _) if is_number(ty) => Some(Literal::Text(digits.clone())),
-                Value::SingleQuotedString(text) => match ty {
-                    // Too long is an error, or in a comparison no match: not for here.
-                    SqlType::Varchar(Some(n)) | SqlType::Char(n) if text.chars().count() > n as usize => None,
-                    // Read in the session's time zone, at its time, or by its settings.
-                    SqlType::Timestamptz | SqlType::Timetz => None,
-                    _ if ty.range_over().is_some() && is_of_session(ty) => None,
-                    SqlType::Timestamp | SqlType::Date | SqlType::Time if is_relative(text) => None,
-                    SqlType::Interval if text.contains('-') => None,
-                    _ => Some(Literal::Text(text.clone())),
-                },
-                Value::Boolean(value) if ty == SqlType::Bool => Some(Literal::Text(value.to_string())),
-                _ => None,
-            },
-            _ => None,
+/// The columns that a conjunction sets equal to something, each once; `None` if it says anything else.
+pub(crate) fn equalities<'a>(filter: &'a Expr, relation: &Relation, table: &TableDef) -> Option<Vec<(usize, &'a Expr)>> {
+    let column = |operand: &Expr| {
+        let position = position_of(operand.without_implicit_casts(), relation)?;
+        are_alike(operand.ty, Type::of(table.columns[position].ty)).then_some(position)
+    };
+    let (mut equals, mut conditions): (Vec<(usize, &Expr)>, _) = (vec![], vec![filter]);
+    while let Some(condition) = conditions.pop() {
+        match &condition.kind {
+            ExprKind::And(all) => conditions.extend(all.iter().rev()),
+            ExprKind::Operator(operator, operands) if let ("=", [left, right]) = (operator.name, &operands[..]) => {
+                let found = column(left).map(|position| (position, right)).xor(column(right).map(|position| (position, left)));
+                equals.push(found.filter(|(position, _)| equals.iter().all(|(known, _)| known != position))?);
+            }
+            _ => return None,
         }
     }
+    Some(equals)
 }
 
-impl Literal {
-    /// Likewise where it is read in the session's time zone, at its time and by its settings.
-    fn at_home(expr: &Expr, ty: SqlType) -> Option<Literal> {
-        match expr {
-            Expr::Value(value) if is_of_session(ty.element().unwrap_or(ty)) => match &value.value {
-                Value::SingleQuotedString(text) => Some(Literal::Text(text.clone())),
-                _ => Literal::of(expr, ty),
-            },
-            _ => Literal::of(expr, ty),
-        }
-    }
+/// The position of a plain column in its relation.
+pub(crate) fn position_of(expr: &Expr, relation: &Relation) -> Option<usize> {
+    let id = expr.as_column()?;
+    relation.columns.iter().position(|column| column.id == id)
 }
 
-/// Whether a session has a say in what text is as a value of the type.
-fn is_of_session(ty: SqlType) -> bool {
-    let ty = ty.range_over().map_or(ty, |over| over.element());
-    matches!(ty, SqlType::Timestamptz | SqlType::Timestamp | SqlType::Date | SqlType::Time | SqlType::Timetz | SqlType::Interval)
+/// Whether two types differ at most in the range or the length of their values.
+fn are_alike(one: Type, other: Type) -> bool {
+    let is_text = |ty: Type| matches!(ty.plain(), Type::TEXT | Type::VARCHAR);
+    one.is(other) || one.is_integer() && other.is_integer() || is_text(one) && is_text(other)
 }
 
-fn is_number(ty: SqlType) -> bool {
+/// Whether a cast can neither fail nor change a value.
+fn is_lossless(from: Type, to: Type) -> bool {
     matches!(
-        ty,
-        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } | SqlType::Float4 | SqlType::Float8 | SqlType::Exact(_)
-    )
+        (from.plain(), to),
+        (Type::INT2, Type::INT4)
+            | (Type::INT2 | Type::INT4, Type::INT8)
+            | (Type::INT2 | Type::INT4 | Type::INT8, Type::NUMERIC)
+            | (Type::TEXT | Type::VARCHAR, Type::TEXT | Type::VARCHAR | Type::BPCHAR)
+    ) || from.plain() == to
 }
 
-fn array_of(literals: &[Literal], ty: SqlType) -> Option<ArrayRef> {
-    read(literals, ty, &Home::unknown())
+/// What a column of this type is compared with, without lossless casts; `None` if the two are compared by another type's rules.
+fn comparand(mut value: &Expr, ty: SqlType) -> Option<&Expr> {
+    let is_alike = are_alike(value.ty, Type::of(ty));
+    while let ExprKind::Cast(inner, _) = &value.kind
+        && is_lossless(inner.ty, value.ty)
+    {
+        value = inner;
+    }
+    is_alike.then_some(value)
 }
 
-fn read(literals: &[Literal], ty: SqlType, home: &Home<'_>) -> Option<ArrayRef> {
-    let mut builder = ColumnBuilder::for_rows(ty, literals.len());
-    for literal in literals {
-        match literal {
-            Literal::Null => builder.append_null(),
-            Literal::Text(text) => builder.append_text(text, home).ok()?,
+/// A value without a cast to its column's range, length or domain. The table's writer applies these anyway.
+pub(crate) fn below_assignment(value: &Expr, ty: SqlType) -> &Expr {
+    match &value.kind {
+        ExprKind::Cast(inner, CastContext::Implicit | CastContext::Assignment) if are_alike(inner.ty, Type::of(ty)) => {
+            below_assignment(inner, ty)
         }
-    }
-    Some(builder.finish())
-}
-
-/// Rows in pieces of a size that is written at once.
-pub(crate) fn in_batches(rows: &RecordBatch) -> Vec<RecordBatch> {
-    let pieces = (0..rows.num_rows().max(1)).step_by(BATCH_ROWS);
-    pieces.map(|from| rows.slice(from, BATCH_ROWS.min(rows.num_rows() - from))).collect()
-}
-
-/// A constant that is not NULL, as one row of the column's type.
-pub(crate) fn literal(expr: &Expr, ty: SqlType) -> Option<ArrayRef> {
-    match Literal::of(expr, ty)? {
-        Literal::Null => None,
-        text => array_of(&[text], ty),
+        _ => value,
     }
 }
 
-/// A constant as a parameter's value; `None` when it takes a plan to know it in that type.
-pub(crate) fn parameter(expr: &Expr, ty: SqlType) -> Option<ArrayRef> {
-    match (Literal::of(expr, ty)?, ty) {
-        (Literal::Text(digits), SqlType::Numeric { scale, .. }) if !has_scale(&digits, scale) => None,
-        (Literal::Text(_), SqlType::Exact(Some(_))) => None,
-        (literal, _) => array_of(&[literal], ty),
+/// A constant in the type of the column that it is compared with; `None` if it is NULL, or may be no value of that type.
+pub(crate) fn compared(value: &Expr, ty: SqlType) -> Option<ArrayRef> {
+    compared_constant(comparand(value, ty)?.as_constant()?, ty)
+}
+
+fn compared_constant(constant: &Constant, ty: SqlType) -> Option<ArrayRef> {
+    match (constant, ty) {
+        // A column does not equal a value that would be rounded for it.
+        (Constant::Null, _) | (_, SqlType::Exact(Some(_))) => None,
+        (Constant::Text(digits), SqlType::Numeric { scale, .. }) if !has_scale(digits, scale) => None,
+        (_, SqlType::Varchar(_)) => compared_constant(constant, SqlType::Text),
+        _ => constants::to_value(constant, ty, &TimeContext::unknown()).ok(),
     }
 }
 
-/// A constant that is not NULL, as one row of the type of a column that it is compared with; `None` when it may be no value of the type.
-pub(crate) fn compared(expr: &Expr, ty: SqlType) -> Option<ArrayRef> {
-    match (Literal::of(expr, ty)?, ty) {
-        // A column is not equal to what would be rounded for it.
-        (Literal::Text(digits), SqlType::Numeric { scale, .. }) if !has_scale(&digits, scale) => None,
-        (Literal::Text(_), SqlType::Exact(Some(_))) => None,
-        (Literal::Null, _) => None,
-        (text, _) => array_of(&[text], ty),
+/// Like [`compared`], for a parameter's value.
+fn compared_parameter(value: &ParamValue, ty: SqlType) -> Option<ArrayRef> {
+    match (value.data_type(), ty) {
+        _ if value.is_null(0) => None,
+        (DataType::Utf8View, SqlType::Char(_)) => {
+            Some(Arc::new(StringViewArray::from(vec![value.as_string_view().value(0).trim_end_matches(' ')])))
+        }
+        (given, _) if *given == ty.arrow() => Some(value.clone()),
+        (given, _) => {
+            let mut text = vec![];
+            write_text(value, 0, SqlType::of_arrow(given)?, &mut text);
+            compared_constant(&Constant::Text(String::from_utf8_lossy(&text).into()), ty)
+        }
     }
 }
 
 /// Whether a number has no more digits after its point than these, trailing zeros aside.
 fn has_scale(number: &str, scale: i8) -> bool {
-    let fraction = number.trim().split_once('.').map_or("", |(_, fraction)| fraction);
+    let fraction = number.split_once('.').map_or("", |(_, fraction)| fraction);
     !number.contains(['e', 'E']) && fraction.trim_end_matches('0').len() <= scale.max(0) as usize
-}
-
-/// The columns that a conjunction sets equal to something without columns; `None` when it says anything else.
-pub(crate) fn conjuncts<'a>(expr: &'a Expr, table: &TableDef, alias: &Ident, out: &mut Vec<(usize, &'a Expr)>) -> Option<()> {
-    match expr {
-        Expr::Nested(inner) => conjuncts(inner, table, alias, out),
-        Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
-            conjuncts(left, table, alias, out)?;
-            conjuncts(right, table, alias, out)
-        }
-        Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => {
-            let (position, value) = match (column(left, table, alias), column(right, table, alias)) {
-                (Some(position), None) => (position, right.as_ref()),
-                (None, Some(position)) => (position, left.as_ref()),
-                _ => return None,
-            };
-            if out.iter().any(|(p, _)| *p == position) {
-                return None;
-            }
-            out.push((position, value));
-            Some(())
-        }
-        _ => None,
-    }
-}
-
-/// The position of a plain column of the table.
-fn column(expr: &Expr, table: &TableDef, alias: &Ident) -> Option<usize> {
-    match expr {
-        Expr::Identifier(name) => table.column_index(&fold(name)),
-        Expr::CompoundIdentifier(parts) => match parts.as_slice() {
-            [relation, name] if fold(relation) == fold(alias) => table.column_index(&fold(name)),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
-pub(crate) fn plain_columns(items: &[SelectItem], table: &TableDef, alias: &Ident) -> Option<Vec<usize>> {
-    let mut columns = vec![];
-    for item in items {
-        match item {
-            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => columns.push(column(expr, table, alias)?),
-            SelectItem::Wildcard(options) if *options == Default::default() => columns.extend(0..table.columns.len()),
-            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) if *options == Default::default() => {
-                let relation = name.0.last()?.as_ident()?;
-                if name.0.len() != 1 || fold(relation) != fold(alias) {
-                    return None;
-                }
-                columns.extend(0..table.columns.len());
-            }
-            _ => return None,
-        }
-    }
-    Some(columns)
-}
-
-/// The parts of a SELECT of one table that are not the same in all of them.
-pub(crate) struct PlainSelect {
-    pub(crate) items: Vec<SelectItem>,
-    pub(crate) table: ObjectName,
-    pub(crate) alias: Option<Ident>,
-    pub(crate) selection: Expr,
-}
-
-/// A query of which these parts were taken out, and which has no others.
-static PLAIN_SELECT: LazyLock<Box<Query>> = LazyLock::new(|| queries::select(vec![], vec![queries::table(ObjectName(vec![]), None)], None));
-
-pub(crate) fn plain_select(query: &Query) -> Option<PlainSelect> {
-    plain_or_locking_select(query).filter(|_| query.locks.is_empty())
-}
-
-fn plain_or_locking_select(query: &Query) -> Option<PlainSelect> {
-    let mut rest = query.clone();
-    rest.locks.clear();
-    let SetExpr::Select(select) = rest.body.as_mut() else { return None };
-    let items = std::mem::take(&mut select.projection);
-    let selection = select.selection.take()?;
-    let [from] = select.from.as_mut_slice() else { return None };
-    let TableFactor::Table { name, alias, .. } = &mut from.relation else { return None };
-    let (table, alias) = (std::mem::replace(name, ObjectName(vec![])), alias.take());
-    let has_columns = alias.as_ref().is_some_and(|alias| !alias.columns.is_empty());
-    (rest == **PLAIN_SELECT && !has_columns).then(|| PlainSelect { items, table, alias: alias.map(|alias| alias.name), selection })
-}
-
-/// The rows of a short list of VALUES and nothing else.
-pub(crate) fn plain_values(query: &Query) -> Option<&Values> {
-    values_alone(query).filter(|values| values.rows.len() <= ROWS_MAX)
-}
-
-fn values_alone(query: &Query) -> Option<&Values> {
-    let Query {
-        with: None,
-        body,
-        order_by: None,
-        limit_clause: None,
-        fetch: None,
-        locks,
-        for_clause: None,
-        settings: None,
-        format_clause: None,
-        pipe_operators,
-    } = query
-    else {
-        return None;
-    };
-    let SetExpr::Values(values @ Values { explicit_row: false, value_keyword: false, .. }) = body.as_ref() else { return None };
-    (locks.is_empty() && pipe_operators.is_empty()).then_some(values)
 }

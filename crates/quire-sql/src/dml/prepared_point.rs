@@ -3,49 +3,41 @@
 //!
 //! A statement is ready for one definition of its table. When the name means another by the time it runs, it goes the way of all statements.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, Int64Array, TimestampMicrosecondArray, new_null_array};
-use arrow::compute::{CastOptions, cast_with_options};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::array::{Array, ArrayRef, Int64Array, TimestampMicrosecondArray, UInt32Array};
+use arrow::compute::{cast, take};
+use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Delete, Expr, FromTable, Ident, Insert, ObjectName, SetExpr, Statement, TableFactor, TableWithJoins, UnaryOperator,
-    Update, Value,
-};
 use futures::stream;
+use quire_binder::tree::walk::replacing;
+use quire_binder::tree::{Action, Assignments, Change, Column, Expr, ExprKind, Function, Id, Source, Statement, Volatility};
+use quire_binder::{Dependency, Type};
 use quire_client::{IfLocked, View};
-use quire_functions::functions::{canonical_array, cast_scalar, is_exact};
 use quire_scan::row_id_field;
 use quire_types::{Catalog, ColumnDef, ConstraintDef, ConstraintKind, Deferrable, Generated, Isolation, LockMode, SqlType, TableDef};
-use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
+use crate::base::constants;
 use crate::base::errors::datafusion_error;
-use crate::base::result::{OutputColumn, ParamValue, WireType};
+use crate::base::result::{OutputColumn, ParamValue};
 use crate::base::settings::Planning;
 use crate::dml::direct_changes::{are_unconstrained, takes_any_row};
-use crate::dml::drawn_numbers;
 use crate::dml::named_rows::NamedRows;
-use crate::dml::point_statements::{NamedKey, RowsByKey, compared, literal, plain_columns, plain_select, plain_values};
+use crate::dml::point_statements::{KeyCondition, below_assignment, position_of, select_by_key};
 use crate::dml::response::Response;
 use crate::dml::returning::Written;
-use crate::dml::set_clause::assigned;
 use crate::dml::triggers::has_triggers;
 use crate::dml::update_delete::Around;
-use crate::names::columns::named_columns;
-use crate::names::resolver::Resolver;
+use crate::planner::binding::Bound;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::is_default;
 use crate::table::lookup::Found;
-use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::table::unique_key::arrow_error;
 use crate::transaction::row_locks::{FoundRows, row_key};
 use crate::transaction::state::Transaction;
-use crate::values::{Home, coerce};
+use crate::values::{TimeContext, coerce};
 
 /// Rows of the transaction's own that are gone through to spare a snapshot.
 const OWN_ROWS_MAX: usize = 1024;
@@ -61,19 +53,10 @@ pub(crate) struct Ready {
 }
 
 enum What {
-    Select { rows: Rows, columns: Vec<usize>, output: Arc<Vec<OutputColumn>> },
-    Update { rows: Rows, set: Vec<usize>, values: Values },
-    Delete { rows: Rows },
+    Select { rows: KeyCondition, columns: Vec<usize>, output: Arc<Vec<OutputColumn>> },
+    Update { rows: KeyCondition, set: Vec<usize>, values: Values },
+    Delete { rows: KeyCondition },
     Insert { targets: Vec<usize>, places: Vec<Place> },
-}
-
-/// Rows by a key.
-struct Rows {
-    key: Arc<UniqueKey>,
-    unique: bool,
-    key_schema: SchemaRef,
-    places: Vec<Place>,
-    rest: Option<(Vec<usize>, SchemaRef, Vec<Place>)>,
 }
 
 /// Where a value comes from.
@@ -90,41 +73,31 @@ enum Place {
 /// Expressions over a table's row, and the parameters behind it.
 struct Values {
     schema: SchemaRef,
+    /// The parameters that stand behind the row.
+    parameters: Vec<usize>,
     exprs: Vec<Arc<dyn PhysicalExpr>>,
     /// Of rows that were found: row ids, the table's columns, the values.
     found: SchemaRef,
 }
 
 impl Ready {
-    /// A statement with its names resolved, if it is of these shapes.
-    pub(crate) fn of(
-        session: &StatementContext,
-        statement: &Statement,
-        parameters: &[WireType],
-        columns: Option<&Arc<Vec<OutputColumn>>>,
-    ) -> Option<Ready> {
-        match statement {
-            Statement::Query(query) => {
-                let parts = plain_select(query)?;
-                let table = session.table_named(&parts.table)?;
-                let alias = parts.alias.unwrap_or_else(|| Ident::with_quote('"', &table.name));
-                let selected = plain_columns(&parts.items, &table, &alias)?;
-                let rows = Rows::of(&parts.selection, &table, &alias, parameters)?;
-                let what = What::Select { rows, columns: selected, output: columns?.clone() };
-                Some(Ready::new(session, table, what))
-            }
-            Statement::Update(update) => Ready::of_update(session, update, parameters),
-            Statement::Delete(delete) => {
-                let Delete { from, using: None, selection: Some(selection), returning: None, .. } = delete else { return None };
-                let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = from;
-                let [from] = from.as_slice() else { return None };
-                let (table, alias) = session.changed(from)?;
-                let rows = Rows::of(selection, &table, &alias, parameters)?;
-                Some(Ready::new(session, table, What::Delete { rows }))
-            }
-            Statement::Insert(insert) => Ready::of_insert(session, insert, parameters),
-            _ => None,
+    /// A statement that still has its parameters, if it is of these shapes.
+    pub(crate) fn of(session: &StatementContext, bound: &Bound, output: Option<&Arc<Vec<OutputColumn>>>) -> Option<Ready> {
+        // A function can be redefined while the table stays the same.
+        if bound.findings.dependencies.iter().any(|dependency| matches!(dependency, Dependency::Function(_))) {
+            return None;
         }
+        let (table, what) = match &bound.statement {
+            Statement::Query(query) => {
+                let (table, rows, columns) = select_by_key(query).filter(|(table, ..)| table.lock.is_none())?;
+                (table, What::Select { rows, columns, output: output?.clone() })
+            }
+            Statement::Change(change) => {
+                let Source::Table(table) = &change.target.source else { return None };
+                (table, Ready::of_change(session, change, &table.def).filter(|_| table.policy.is_none())?)
+            }
+        };
+        Some(Ready::new(session, table.def.0.clone(), what))
     }
 
     fn new(session: &StatementContext, table: Arc<TableDef>, what: What) -> Ready {
@@ -138,48 +111,22 @@ impl Ready {
         ready
     }
 
-    fn of_update(session: &StatementContext, update: &Update, parameters: &[WireType]) -> Option<Ready> {
-        let Update { table, assignments, from: None, selection: Some(selection), returning: None, .. } = update else { return None };
-        let (table, alias) = session.changed(table)?;
-        let rows = Rows::of(selection, &table, &alias, parameters)?;
-        let (set, exprs) = assigned(&table, &alias, assignments.clone()).ok()?;
-        let mut fields: Vec<Arc<Field>> = table.arrow_schema_nullable().fields().iter().cloned().collect();
-        for (i, ty) in parameters.iter().enumerate() {
-            let WireType::Scalar(ty) = ty else { return None };
-            fields.push(Arc::new(ty.field(&parameter_name(i), true)));
-        }
-        let schema = Arc::new(Schema::new(fields));
-        let df_schema = DFSchema::try_from(schema.as_ref().clone()).ok()?;
-        let exprs = exprs.iter().map(|expr| session.physical(over_parameters(expr, &alias)?, &df_schema).ok());
-        let values = Values::over(schema, table.columns.len(), exprs.collect::<Option<_>>()?).ok()?;
-        Some(Ready::new(session, table, What::Update { rows, set, values }))
-    }
-
-    fn of_insert(session: &StatementContext, insert: &Insert, parameters: &[WireType]) -> Option<Ready> {
-        let Insert { source: Some(source), on: None, returning: None, partitioned: None, table_alias: None, .. } = insert else {
-            return None;
-        };
-        let SetExpr::Values(_) = source.body.as_ref() else { return None };
-        let [row] = plain_values(source)?.rows.as_slice() else { return None };
-        let table = session.inserted(insert).ok().filter(|relation| relation.view.is_none())?.table;
-        let mut targets = named_columns(&table, &insert.columns).ok()?;
-        if row.len() > targets.len() || row.len() < targets.len() && !insert.columns.is_empty() {
-            return None;
-        }
-        targets.truncate(row.len());
-        if targets.iter().any(|&target| table.columns[target].generated.is_some()) {
-            return None;
-        }
-        let places = row.iter().zip(&targets).map(|(expr, &target)| match expr {
-            _ if is_default(expr) || drawn_numbers::reads(expr) => None,
-            Expr::Function(_) if is_now(expr) => Some(Place::Began),
-            // With parameters in it, it is computed by a plan.
-            Expr::Function(_) => (!has_parameter(expr)).then(|| Place::Call(expr.clone())),
-            Expr::Value(value) if value.value == Value::Null => Some(Place::Constant(new_null_array(&table.columns[target].ty.arrow(), 1))),
-            expr => Place::of(expr, table.columns[target].ty, parameters),
-        });
-        let places = places.collect::<Option<_>>()?;
-        Some(Ready::new(session, table, What::Insert { targets, places }))
+    fn of_change(session: &StatementContext, change: &Change, table: &TableDef) -> Option<What> {
+        let Change { with, views, from, checks, returning: None, .. } = change else { return None };
+        let ([], [], [], []) = (&with[..], &views[..], &from[..], &checks[..]) else { return None };
+        let rows = || KeyCondition::of(change.filter.as_ref()?, &change.target, table);
+        Some(match &change.action {
+            Action::Update(set) => {
+                What::Update { rows: rows()?, set: set.columns.clone(), values: Values::assigned(session, change, set, table)? }
+            }
+            Action::Delete => What::Delete { rows: rows()? },
+            Action::Insert(insert, None) if let ([row], [_, ..], None) = (&insert.rows[..], &insert.columns[..], &insert.query) => {
+                let catalog = session.cell.catalog();
+                let places = row.iter().zip(&insert.columns).map(|(value, &target)| Place::of(value, &table.columns[target], &catalog));
+                What::Insert { targets: insert.columns.clone(), places: places.collect::<Option<_>>()? }
+            }
+            Action::Insert(..) | Action::Merge(_) => return None,
+        })
     }
 }
 
@@ -187,8 +134,8 @@ impl Ready {
     /// The row that it changes, if it names it by its key alone.
     pub(crate) fn named_rows(&self, parameters: &[ParamValue]) -> Option<NamedRows> {
         match &self.what {
-            What::Update { rows, set, .. } => NamedRows::by_key(&self.table, &rows.named(parameters)?, Some(set)),
-            What::Delete { rows } => NamedRows::by_key(&self.table, &rows.named(parameters)?, None),
+            What::Update { rows, set, .. } => NamedRows::by_key(&self.table, &rows.rows(parameters)?, Some(set)),
+            What::Delete { rows } => NamedRows::by_key(&self.table, &rows.rows(parameters)?, None),
             What::Select { .. } | What::Insert { .. } => None,
         }
     }
@@ -206,7 +153,7 @@ impl Ready {
         if !rows.unique || count == 0 || count > OWN_ROWS_MAX {
             return false;
         }
-        let Some(wanted) = rows.named(parameters) else { return false };
+        let Some(wanted) = rows.rows(parameters) else { return false };
         let has =
             |batch| rows.key.project(batch).and_then(|keys| rows.key.equal_rows(&keys, &wanted.wanted)).is_ok_and(|rows| !rows.is_empty());
         own.iter().any(has)
@@ -263,178 +210,50 @@ impl StatementContext {
     }
 }
 
-impl Rows {
-    fn of(selection: &Expr, table: &TableDef, alias: &Ident, parameters: &[WireType]) -> Option<Rows> {
-        let named = NamedKey::of(selection, table, alias)?;
-        let schema = table.arrow_schema();
-        let places = |positions: &[usize], values: &[&Expr]| -> Option<Vec<Place>> {
-            positions.iter().zip(values).map(|(position, value)| Place::compared(value, table.columns[*position].ty, parameters)).collect()
-        };
-        let key_schema = Arc::new(schema.project(&named.key.positions).ok()?);
-        let key_places = places(&named.key.positions, &named.values)?;
-        let (positions, others): (Vec<usize>, Vec<&Expr>) = named.rest.iter().copied().unzip();
-        let rest = match positions.is_empty() {
-            true => None,
-            false => {
-                let (schema, others) = (Arc::new(schema.project(&positions).ok()?), places(&positions, &others)?);
-                Some((positions, schema, others))
-            }
-        };
-        Some(Rows { key: Arc::new(named.key), unique: named.unique, key_schema, places: key_places, rest })
-    }
-
-    /// With the parameters in their places; `None` when one is NULL or not of its column's range.
-    fn named(&self, parameters: &[ParamValue]) -> Option<RowsByKey> {
-        let batch = |schema: &SchemaRef, places: &[Place]| -> Option<RecordBatch> {
-            let columns = places.iter().zip(schema.fields()).map(|(place, field)| {
-                let value = match place {
-                    Place::Parameter(n) => fitted(parameters.get(*n)?, field)?,
-                    Place::Constant(value) => value.clone(),
-                    Place::Began | Place::Call(_) => return None,
-                };
-                value.is_valid(0).then_some(value)
-            });
-            RecordBatch::try_new(schema.clone(), columns.collect::<Option<_>>()?).ok()
-        };
-        let wanted = batch(&self.key_schema, &self.places)?;
-        let rest = match &self.rest {
-            Some((positions, schema, places)) => Some((positions.clone(), batch(schema, places)?)),
-            None => None,
-        };
-        Some(RowsByKey { key: self.key.clone(), unique: self.unique, wanted, rest })
-    }
-}
-
 impl Place {
-    /// What a column is set to.
-    fn of(expr: &Expr, ty: SqlType, parameters: &[WireType]) -> Option<Place> {
-        if let Some(n) = parameter(expr) {
-            let given @ (WireType::Scalar(_) | WireType::Array(_)) = parameters.get(n)? else { return None };
-            return are_alike(given.stored(), ty).then_some(Place::Parameter(n));
+    /// What an INSERT gives a column.
+    fn of(value: &Expr, column: &ColumnDef, catalog: &Catalog) -> Option<Place> {
+        /// Volatile functions whose effects no other part of the statement has to know.
+        const SELF_CONTAINED: [&str; 5] = ["nextval", "gen_random_uuid", "uuid_generate_v4", "clock_timestamp", "random"];
+        let needs_plan = |expr: &Expr| match &expr.kind {
+            ExprKind::Call(call) if let Function::Builtin(known) = call.function => {
+                known.returns_set || known.volatility == Volatility::Volatile && !SELF_CONTAINED.contains(&known.name)
+            }
+            ExprKind::Constant(_) | ExprKind::Cast(..) | ExprKind::Operator(..) => !expr.ty.is_builtin(),
+            _ => true,
+        };
+        let value = below_assignment(value, column.ty);
+        match &value.kind {
+            _ if column.generated.is_some() => None,
+            ExprKind::Parameter(place) => parameter_type(value.ty, catalog).map(|_| Place::Parameter(*place)),
+            // The value may be the domain's default, which can change while the table stays the same.
+            _ if column.domain.is_some() => None,
+            ExprKind::Constant(constant) => constants::to_value(constant, column.ty, &TimeContext::unknown()).ok().map(Place::Constant),
+            _ if is_now(value.without_implicit_casts()) => Some(Place::Began),
+            _ => (!value.any(&mut |expr| needs_plan(expr))).then(|| Place::Call(value.clone())),
         }
-        literal(expr, ty).map(Place::Constant)
-    }
-
-    /// What a column is compared with.
-    fn compared(expr: &Expr, ty: SqlType, parameters: &[WireType]) -> Option<Place> {
-        if let Some(n) = parameter(expr) {
-            let WireType::Scalar(given) = parameters.get(n)? else { return None };
-            let as_number = is_numeric(ty) && (is_numeric(*given) || *given == SqlType::NUMERIC || is_integer(*given));
-            return (as_number || are_alike(*given, ty)).then_some(Place::Parameter(n));
-        }
-        compared(expr, ty).map(Place::Constant)
     }
 }
 
-fn is_integer(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8)
+/// How a parameter's value is held; `None` for rows and for names of objects, which come in several forms.
+fn parameter_type(ty: Type, catalog: &Catalog) -> Option<SqlType> {
+    ty.sql_type(catalog).filter(|held| !matches!(held.element().unwrap_or(*held), SqlType::Composite(_) | SqlType::Reg(_)))
 }
 
-fn is_numeric(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Numeric { .. })
+/// Whether an expression is `now()`, in any of its spellings.
+pub(crate) fn is_now(expr: &Expr) -> bool {
+    let ExprKind::Call(call) = &expr.kind else { return false };
+    let is_named_so =
+        matches!(call.function, Function::Builtin(known) if matches!(known.name, "now" | "current_timestamp" | "transaction_timestamp"));
+    is_named_so && call.args.is_empty() && expr.ty == Type::TIMESTAMPTZ
 }
 
-/// Whether values of a parameter's type are values of a column's type, or none.
-fn are_alike(given: SqlType, ty: SqlType) -> bool {
-    if let (Some(given), Some(ty)) = (given.element(), ty.element()) {
-        return are_alike(given, ty);
-    }
-    let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
-    given == ty || is_integer(given) && is_integer(ty) || is_text(given) && is_text(ty)
-}
-
-/// A parameter's value in a column's type; `None` when it does not fit.
-fn fitted(value: &ParamValue, field: &Field) -> Option<ArrayRef> {
-    if value.data_type() == field.data_type() {
-        return Some(value.clone());
-    }
-    if is_exact(value.data_type()) {
-        let cast = |value: &ScalarValue, ty| cast_scalar(value, ty, &Home::unknown()).ok();
-        let fitted = cast(&ScalarValue::try_from_array(value, 0).ok()?, SqlType::of_field(field)?)?;
-        let back = cast(&fitted, SqlType::NUMERIC)?.to_array().ok()?;
-        return if canonical_array(&back).to_data() == canonical_array(value).to_data() { fitted.to_array().ok() } else { None };
-    }
-    let cast = |value: &ArrayRef, ty: &DataType| cast_with_options(value, ty, &CastOptions { safe: false, ..CastOptions::default() }).ok();
-    let fitted = cast(value, field.data_type())?;
-    // If the cast rounds the value, no row can match.
-    let exact = !matches!(value.data_type(), DataType::Decimal128(..)) || cast(&fitted, value.data_type())?.to_data() == value.to_data();
-    exact.then_some(fitted)
-}
-
-/// now() in its spellings: what an application's table most often has as a default.
-fn is_now(expr: &Expr) -> bool {
-    says_now(&expr.to_string())
-}
-
+/// Whether a stored default is `now()`.
 pub(crate) fn says_now(text: &str) -> bool {
     ["now()", "current_timestamp", "transaction_timestamp()"].iter().any(|name| text.eq_ignore_ascii_case(name))
 }
 
-fn parameter(expr: &Expr) -> Option<usize> {
-    match expr {
-        Expr::Value(value) => match &value.value {
-            Value::Placeholder(name) => name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1),
-            _ => None,
-        },
-        Expr::Nested(inner) => parameter(inner),
-        _ => None,
-    }
-}
-
-fn has_parameter(expr: &Expr) -> bool {
-    visit_expressions(expr, |expr| if parameter(expr).is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
-}
-
-/// What a parameter is called as a column.
-fn parameter_name(n: usize) -> String {
-    format!("quire:${}", n + 1)
-}
-
-/// An expression with columns for its parameters. Of arithmetic over columns, parameters and constants only: whose value depends on nothing
-/// else, and is the same whenever it is planned.
-fn over_parameters(expr: &Expr, alias: &Ident) -> Option<Expr> {
-    if let Some(n) = parameter(expr) {
-        return Some(Expr::Identifier(Ident::with_quote('"', parameter_name(n))));
-    }
-    let inner = |expr: &Expr| over_parameters(expr, alias).map(Box::new);
-    match expr {
-        Expr::Value(_) | Expr::Identifier(_) => Some(expr.clone()),
-        Expr::CompoundIdentifier(parts) => match parts.as_slice() {
-            [relation, name] if crate::syntax::identifiers::fold(relation) == crate::syntax::identifiers::fold(alias) => {
-                Some(Expr::Identifier(name.clone()))
-            }
-            _ => None,
-        },
-        Expr::Nested(nested) => Some(Expr::Nested(inner(nested)?)),
-        Expr::UnaryOp { op: op @ UnaryOperator::Minus, expr } => Some(Expr::UnaryOp { op: *op, expr: inner(expr)? }),
-        Expr::BinaryOp {
-            left,
-            op: op @ (BinaryOperator::Plus | BinaryOperator::Minus | BinaryOperator::Multiply | BinaryOperator::Divide),
-            right,
-        } => Some(Expr::BinaryOp { left: inner(left)?, op: op.clone(), right: inner(right)? }),
-        _ => None,
-    }
-}
-
 impl StatementContext {
-    /// The table of that name, at the current scope.
-    pub(crate) fn table_named(&self, name: &ObjectName) -> Option<Arc<TableDef>> {
-        let path = self.search_path();
-        let catalog = self.cell.get().catalog;
-        Resolver { catalog: &catalog, search_path: &path }.table(name).ok()
-    }
-
-    /// The table that a statement changes, and what the statement calls it.
-    fn changed(&self, table: &TableWithJoins) -> Option<(Arc<TableDef>, Ident)> {
-        let TableWithJoins { relation: TableFactor::Table { name, alias, .. }, joins } = table else { return None };
-        if !joins.is_empty() || alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
-            return None;
-        }
-        let def = self.table_named(name)?;
-        let alias = alias.as_ref().map_or_else(|| Ident::with_quote('"', &def.name), |alias| alias.name.clone());
-        Some((def, alias))
-    }
-
     /// Runs a prepared statement that is ready; `None` when it has to go the way of all statements.
     pub(crate) async fn run_ready(
         &mut self,
@@ -454,13 +273,9 @@ impl StatementContext {
             }
             return Box::pin(self.change_ready(table, &ready.what, parameters, transaction)).await;
         };
-        let Some(wanted) = rows.named(parameters) else { return Ok(None) };
+        let Some(wanted) = rows.rows(parameters) else { return Ok(None) };
         let found = self.find_rows(&table, &wanted, columns).await?;
-        let schema = match found.first() {
-            Some(found) => found.rows.schema(),
-            None => Arc::new(table.arrow_schema().project(columns).map_err(arrow_error)?),
-        };
-        Ok(Some(self.found_response(found, schema, output.clone())))
+        Ok(Some(self.found_response(found, output.clone())))
     }
 
     /// Whether the statement changes its transaction only after its last wait for a lock, so that a restart has nothing to undo.
@@ -480,7 +295,7 @@ impl StatementContext {
     ) -> Result<Option<Response>, SqlError> {
         let (tag, is_written) = match what {
             What::Update { rows, set, values } => {
-                let Some(wanted) = rows.named(parameters) else { return Ok(None) };
+                let Some(wanted) = rows.rows(parameters) else { return Ok(None) };
                 self.check_direct("UPDATE", table, transaction)?;
                 let all: Vec<usize> = (0..table.columns.len()).collect();
                 let found = self.find_rows(table, &wanted, &all).await?;
@@ -521,7 +336,7 @@ impl StatementContext {
         let written = match what {
             What::Select { .. } => return Ok(None),
             What::Update { rows, set, values } => {
-                let Some(wanted) = rows.named(parameters) else { return Ok(None) };
+                let Some(wanted) = rows.rows(parameters) else { return Ok(None) };
                 let all: Vec<usize> = (0..table.columns.len()).collect();
                 let mut batches = vec![];
                 for found in self.find_rows(&table, &wanted, &all).await? {
@@ -537,7 +352,7 @@ impl StatementContext {
                 .await?
             }
             What::Delete { rows } => {
-                let Some(wanted) = rows.named(parameters) else { return Ok(None) };
+                let Some(wanted) = rows.rows(parameters) else { return Ok(None) };
                 let all: Vec<usize> = (0..table.columns.len()).collect();
                 let none = Values::over(table.arrow_schema_nullable(), table.columns.len(), vec![])?;
                 let mut batches = vec![];
@@ -560,7 +375,7 @@ impl StatementContext {
                 Written::rows("INSERT", written.iter().map(|rows| rows.num_rows() as u64).sum())
             }
         };
-        self.written(written).await.map(Some)
+        Ok(Some(self.written(written)))
     }
 
     /// The table of a prepared statement, when its name would find it again, as it was.
@@ -601,7 +416,7 @@ impl StatementContext {
                     (SqlType::Timestamptz.field(&column.name, true), Arc::new(began) as ArrayRef)
                 }
                 Place::Call(expr) => {
-                    let expr = self.physical(expr.clone(), &DFSchema::empty())?;
+                    let expr = self.compile(expr, &[])?;
                     let one = RecordBatch::try_from_iter([("", Arc::new(Int64Array::from(vec![0])) as ArrayRef)]).map_err(arrow_error)?;
                     let field = expr.return_field(&Schema::empty()).map_err(datafusion_error)?;
                     let array = expr.evaluate(&one).and_then(|v| v.into_array(1)).map_err(datafusion_error)?;
@@ -616,6 +431,40 @@ impl StatementContext {
 }
 
 impl Values {
+    /// The values of SET, if they depend only on the row and the parameters.
+    fn assigned(session: &StatementContext, change: &Change, set: &Assignments, table: &TableDef) -> Option<Values> {
+        let (catalog, mut columns) = (session.cell.catalog(), change.target.columns.clone());
+        let is_fixed = |expr: &Expr| match &expr.kind {
+            ExprKind::Column(_) => position_of(expr, &change.target).is_some() && expr.ty.base(&catalog).is_builtin(),
+            ExprKind::Constant(_) | ExprKind::Parameter(_) | ExprKind::Cast(..) | ExprKind::Operator(..) => expr.ty.is_builtin(),
+            _ => false,
+        };
+        let (mut parameters, mut exprs) = (vec![], vec![]);
+        for (value, column) in set.values.iter().zip(set.columns.iter().map(|target| &table.columns[*target])) {
+            let mut value = below_assignment(value, column.ty).clone();
+            let may_be_default =
+                column.domain.is_some() && !value.any(&mut |expr| matches!(expr.kind, ExprKind::Column(_) | ExprKind::Parameter(_)));
+            let may_change =
+                may_be_default || value.any(&mut |expr| !is_fixed(expr)) || value.volatility(&catalog) != Volatility::Immutable;
+            if may_change && !matches!(value.kind, ExprKind::Parameter(_)) {
+                return None;
+            }
+            value.walk_mut(&mut replacing(|expr| {
+                let ExprKind::Parameter(place) = expr.kind else { return None };
+                parameters.push(place);
+                let id = Id(change.next_id.0 + parameters.len() as u32);
+                columns.push(Column { id, name: format!("${}", parameters.len()), ty: expr.ty, origin: None });
+                Some(Expr::column(id, expr.ty))
+            }));
+            exprs.push(session.compile(&value, &columns).ok()?);
+        }
+        let mut fields = table.arrow_schema_nullable().fields().to_vec();
+        for column in &columns[table.columns.len()..] {
+            fields.push(Arc::new(parameter_type(column.ty, &catalog)?.field(&column.name, true)));
+        }
+        Some(Values { parameters, ..Values::over(Arc::new(Schema::new(fields)), table.columns.len(), exprs).ok()? })
+    }
+
     /// The table's columns are the first so many fields of the schema.
     fn over(schema: SchemaRef, width: usize, exprs: Vec<Arc<dyn PhysicalExpr>>) -> Result<Values, SqlError> {
         let mut fields: Vec<Arc<Field>> = vec![Arc::new(row_id_field())];
@@ -624,7 +473,7 @@ impl Values {
             let field = expr.return_field(&schema).map_err(datafusion_error)?;
             fields.push(Arc::new(field.as_ref().clone().with_name(format!("quire:set:{i}")).with_nullable(true)));
         }
-        Ok(Values { schema, exprs, found: Arc::new(Schema::new(fields)) })
+        Ok(Values { schema, parameters: vec![], exprs, found: Arc::new(Schema::new(fields)) })
     }
 
     /// As the query of an UPDATE would give it.
@@ -648,12 +497,16 @@ impl Values {
     /// What the expressions are over: rows, and the parameters for each of them.
     fn given(&self, rows: &RecordBatch, parameters: &[ParamValue]) -> Result<RecordBatch, SqlError> {
         let mut columns: Vec<ArrayRef> = rows.columns().to_vec();
-        for (value, field) in parameters.iter().zip(&self.schema.fields()[rows.num_columns()..]) {
+        for (value, field) in self.parameters.iter().map(|place| &parameters[*place]).zip(&self.schema.fields()[rows.num_columns()..]) {
             let value = match rows.num_rows() {
                 1 => value.clone(),
-                rows => arrow::compute::take(value, &arrow::array::UInt32Array::from(vec![0; rows]), None).map_err(arrow_error)?,
+                rows => take(value, &UInt32Array::from(vec![0; rows]), None).map_err(arrow_error)?,
             };
-            columns.push(fitted(&value, field).ok_or_else(|| SqlError::internal("a parameter is not of its type"))?);
+            columns.push(if value.data_type() == field.data_type() {
+                value
+            } else {
+                cast(&value, field.data_type()).map_err(arrow_error)?
+            });
         }
         RecordBatch::try_new(self.schema.clone(), columns).map_err(arrow_error)
     }

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use futures::StreamExt;
 use quire_client::{IfLocked, WantedLock};
 use quire_types::{LockMode, LockName, Lsn, RowId, TableDef};
@@ -13,10 +12,10 @@ use quire_types::{LockMode, LockName, Lsn, RowId, TableDef};
 use crate::SqlError;
 use crate::base::errors::{client_error, datafusion_error};
 use crate::dml::newer_versions::is_newer;
+use crate::dml::own_queries::{id_and_columns, own_rows, select};
 use crate::dml::update_delete::table_rows;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::queries;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -63,9 +62,12 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         self.cell.set(transaction.scope().at_newest([table.id])?);
         self.cell.permits.add_owned(table.id);
-        let target = self.target_of(table.clone(), None);
-        let select = queries::select(target.items(vec![], vec![]), vec![target.relation()], Some(is_newer(&target.alias, from)));
-        let planned = query::plan(&self.context, Statement::Query(select)).await?;
+        let query = self.compose(|binder| {
+            let rows = own_rows(binder, table);
+            let is_newer = is_newer(binder, &rows, from)?;
+            Ok(select(binder, id_and_columns(&rows), vec![rows], Some(is_newer)))
+        })?;
+        let planned = query::plan(&self.context, &self.cell, query).await?;
         let (_, mut found) = query::start(&self.context, &planned).await?;
         let (keys, schema, mut newer) = (self.unique_keys(table)?, table.arrow_schema_nullable(), vec![]);
         newer.resize_with(keys.len(), Vec::new);

@@ -20,7 +20,7 @@ use crate::dml::key_effects::KeyEffects;
 use crate::dml::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
 use crate::dml::partition_rows::Place;
 use crate::execution::held_rows::HeldRows;
-use crate::planner::domain_checks::DomainChecks;
+use crate::lower::domain_checks::DomainChecks;
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::read_set::ReadsOf;
@@ -28,7 +28,7 @@ use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::scope::Scope;
-use crate::values::Home;
+use crate::values::TimeContext;
 use crate::{SqlError, values};
 
 /// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
@@ -72,7 +72,7 @@ pub(crate) struct WriteTarget {
     /// Where to say what was read, when it is certified.
     pub(crate) reads: Option<ReadsOf>,
     /// The time zone and styles in which errors show values.
-    pub(crate) home: Home<'static>,
+    pub(crate) home: TimeContext<'static>,
 }
 
 /// Takes a statement's rows, batch by batch.
@@ -522,7 +522,7 @@ fn check_places(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError
 }
 
 /// A row's values as text, by column.
-pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, home: &Home<'_>) -> Vec<String> {
+pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, home: &TimeContext<'_>) -> Vec<String> {
     let shown = |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { values::shown_text(array, row, ty, home) };
     table.columns.iter().zip(rows.columns()).map(|(column, array)| shown(array, column.ty)).collect()
 }

@@ -4,29 +4,24 @@
 //! it is written and may change it or leave it out; INSTEAD OF triggers see it in its stead. What AFTER triggers are to see waits until the statement's
 //! rows are the transaction's ([`crate::dml::statement_end`]), and what deferred ones are, until its end ([`crate::dml::deferred_constraints`]).
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use arrow::array::{Array, AsArray, BooleanArray};
 use arrow::compute::kernels::zip::zip;
 use arrow::compute::{concat_batches, filter_record_batch};
-use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
-use datafusion::common::DFSchema;
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, ObjectName, UnaryOperator};
+use quire_binder::Type;
+use quire_binder::tree::{Expr, Position};
 use quire_types::{Catalog, ColumnId, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
-use quire_walk::visit_expressions_mut;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::dml::own_queries::{batch_of, columns_of, evaluate};
 use crate::execution::held_rows::HeldRows;
+use crate::lower::definitions::trigger_condition;
 use crate::planner::function_service::FiredTrigger;
-use crate::planner::row_expressions;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::trigger_function_name;
 use crate::postgres::oids::schema_name;
-use crate::syntax::ast::call;
-use crate::syntax::expressions::{binary, column, either, parse_sql_expression, text_literal};
 use crate::transaction::row_events::{Operation, RowEvents, TransitionTable};
 use crate::transaction::state::Transaction;
 
@@ -363,14 +358,7 @@ impl StatementContext {
         Ok(Some((stays, RecordBatch::try_new(made.schema(), columns).map_err(internal)?)))
     }
 
-    /// What there is to say against a condition of a new trigger.
-    pub(crate) fn check_trigger_condition(&self, condition: &str, table: &TableDef, events: TriggerEvents) -> Result<(), SqlError> {
-        let none = RecordBatch::new_empty(table.arrow_schema_nullable());
-        let (old, new) = ((!events.insert).then_some(&none), (!events.delete).then_some(&none));
-        self.holds(condition, table, old, new).map(drop)
-    }
-
-    /// WHEN: for which rows it holds.
+    /// The rows for which WHEN holds. A condition reads no row that its event lacks, so any row can stand in for that.
     fn holds(
         &self,
         condition: &str,
@@ -378,29 +366,13 @@ impl StatementContext {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<BooleanArray, SqlError> {
-        let schema = table.arrow_schema_nullable();
-        let (mut columns, mut fields, mut joined): (Vec<ArrayRef>, Vec<Arc<Field>>, Option<DFSchema>) = (vec![], vec![], None);
-        for (name, rows) in [("old", old), ("new", new)] {
-            let Some(rows) = rows else { continue };
-            let own = DFSchema::try_from_qualified_schema(name, &schema).map_err(datafusion_error)?;
-            joined = Some(match joined {
-                Some(before) => before.join(&own).map_err(datafusion_error)?,
-                None => own,
-            });
-            columns.extend(rows.columns().iter().cloned());
-            fields.extend(schema.fields().iter().cloned());
-        }
-        let Some(joined) = joined else {
-            // Of a statement there are no rows to ask for.
-            return Ok(BooleanArray::from(vec![true]));
+        let rows = match old.or(new).zip(new.or(old)) {
+            Some((old, new)) => batch_of(columns_of(old).chain(columns_of(new)).collect(), old.num_rows())?,
+            None => batch_of(vec![], 1)?,
         };
-        let mut condition = parse_sql_expression(condition)?;
-        by_columns(&mut condition, table);
-        let expr = row_expressions::physical(&self.context.state_ref().read(), condition, &joined)?;
-        let rows = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(|error| SqlError::internal(error.to_string()))?;
-        let truth = expr.evaluate(&rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
-        let truth = truth.as_boolean_opt().ok_or_else(|| SqlError::new("42804", "argument of WHEN must be type boolean"))?;
-        Ok(truth.iter().map(|truth| Some(truth == Some(true))).collect())
+        let bound = trigger_condition(&self.cell, table, condition)?;
+        let (_, truth) = evaluate(self.compile(&bound.exprs[0], &bound.columns)?.as_ref(), &rows)?;
+        Ok(truth.as_boolean().iter().map(|truth| Some(truth == Some(true))).collect())
     }
 
     /// Functions of PostgreSQL's own.
@@ -427,21 +399,19 @@ impl StatementContext {
             found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
         };
         let target = position(target)?;
-        let texts = sources.iter().map(|name| {
-            position(name)?;
-            Ok(call("coalesce", vec![column(name), text_literal("")]))
-        });
-        let concat = |left: Expr, right: Expr| binary(left, BinaryOperator::StringConcat, right);
-        let texts = texts.collect::<Result<Vec<_>, SqlError>>()?;
-        let texts =
-            texts.into_iter().reduce(|left, right| concat(concat(left, text_literal(" ")), right)).unwrap_or_else(|| text_literal(""));
-        let expr = call("to_tsvector", vec![text_literal(configuration.trim_start_matches("pg_catalog.")), texts]);
-        let schema = DFSchema::try_from(new.schema().as_ref().clone()).map_err(datafusion_error)?;
-        let made = self.physical(expr, &schema)?.evaluate(&new).and_then(|value| value.into_array(new.num_rows()));
+        let vector = self.compose(|binder| {
+            let (row, mut texts) = (binder.add_table(table, None), vec![Expr::text(" ", Type::TEXT), Expr::text("", Type::TEXT)]);
+            for name in sources {
+                texts.push(row.columns[position(name)?].expr());
+            }
+            let text = binder.call("concat_ws", texts, Position::default())?;
+            let configuration = Expr::text(configuration.trim_start_matches("pg_catalog."), Type::UNKNOWN);
+            self.compile(&binder.call("to_tsvector", vec![configuration, text], Position::default())?, &row.columns)
+        })?;
+        let (_, made) = evaluate(vector.as_ref(), &new)?;
         let mut columns = new.columns().to_vec();
         let wanted = table.columns[target].ty.arrow();
-        columns[target] =
-            arrow::compute::cast(&made.map_err(datafusion_error)?, &wanted).map_err(|error| SqlError::internal(error.to_string()))?;
+        columns[target] = arrow::compute::cast(&made, &wanted).map_err(|error| SqlError::internal(error.to_string()))?;
         let rows = RecordBatch::try_new(new.schema(), columns).map_err(|error| SqlError::internal(error.to_string()))?;
         Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)))
     }
@@ -458,28 +428,4 @@ pub(crate) fn chosen(rows: &RecordBatch, wanted: &BooleanArray) -> Result<Record
         return Ok(rows.clone());
     }
     filter_record_batch(rows, wanted).map_err(|error| SqlError::internal(error.to_string()))
-}
-
-/// `OLD.* IS DISTINCT FROM NEW.*`, and its opposite, column by column.
-fn by_columns(condition: &mut Expr, table: &TableDef) {
-    let column = |row: &ObjectName, name: &str| {
-        let row = row.0.iter().filter_map(|part| part.as_ident().cloned());
-        Box::new(Expr::CompoundIdentifier(row.chain([Ident::with_quote('"', name)]).collect()))
-    };
-    let _: ControlFlow<()> = visit_expressions_mut(condition, |expr| {
-        let (Expr::IsDistinctFrom(left, right) | Expr::IsNotDistinctFrom(left, right)) = &*expr else { return ControlFlow::Continue(()) };
-        let (Expr::QualifiedWildcard(left, _), Expr::QualifiedWildcard(right, _)) = (left.as_ref(), right.as_ref()) else {
-            return ControlFlow::Continue(());
-        };
-        let differs = |name: &str| Expr::IsDistinctFrom(column(left, name), column(right, name));
-        let Some(differ) = table.columns.iter().map(|column| differs(&column.name)).reduce(either) else {
-            return ControlFlow::Continue(());
-        };
-        let differ = Box::new(Expr::Nested(Box::new(differ)));
-        *expr = match expr {
-            Expr::IsDistinctFrom(..) => *differ,
-            _ => Expr::UnaryOp { op: UnaryOperator::Not, expr: differ },
-        };
-        ControlFlow::Continue(())
-    });
 }

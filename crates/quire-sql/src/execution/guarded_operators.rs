@@ -100,9 +100,9 @@ fn with_pauses(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream
 
 /// The rule that has operators attended to. The last one: others make operators anew.
 #[derive(Debug)]
-pub(crate) struct Attend;
+pub(crate) struct GuardOperators;
 
-impl PhysicalOptimizerRule for Attend {
+impl PhysicalOptimizerRule for GuardOperators {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let is_direct = config.extensions.get::<OptimizerOptions>().is_none_or(|options| options.direct_windows);
         let direct = if is_direct { Direct::On(None) } else { Direct::Off };
@@ -135,7 +135,7 @@ impl PhysicalOptimizerRule for Attend {
     }
 
     fn name(&self) -> &str {
-        "Attend"
+        "GuardOperators"
     }
 
     fn schema_check(&self) -> bool {

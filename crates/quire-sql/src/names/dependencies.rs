@@ -3,24 +3,40 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quire_types::{Catalog, SchemaId, TableId, ViewDef};
+use quire_types::{Catalog, FunctionBody, FunctionDef, SchemaId, TableId, ViewDef};
 
 use crate::names::materialized_views::{owner, query_of, relation_of};
+use crate::names::sequence_defaults::sequences_of;
 
 /// Views that read the relation themselves.
 pub(crate) fn direct_views(catalog: &Catalog, of: TableId) -> Vec<Arc<ViewDef>> {
     catalog.views.values().filter(|v| v.reads.iter().any(|r| r.id == of)).cloned().collect()
 }
 
+/// The relations that a stored text names by their oids: `nextval(1)`, `1::regclass`.
+pub(crate) fn relations_named(sql: &str) -> Vec<TableId> {
+    let casts = ["::regclass", "::REGCLASS", " AS REGCLASS", "::pg_catalog.regclass"].into_iter().flat_map(|cast| sql.match_indices(cast));
+    let constants = casts.filter_map(|(at, _)| sql[..at].rsplit(|c: char| !c.is_ascii_digit()).next()?.parse().ok().map(TableId));
+    constants.chain(sequences_of(sql)).collect()
+}
+
+/// The relations that a function's BEGIN ATOMIC or RETURN names.
+pub(crate) fn read_by_body(function: &FunctionDef) -> impl Iterator<Item = TableId> {
+    let reads = if let FunctionBody::Parsed { reads, .. } = &function.body { reads.as_slice() } else { &[] };
+    reads.iter().map(|read| read.id)
+}
+
 /// Views that read any of the relations, directly or by way of other views, in the order they are found; none of the relations themselves.
 pub(crate) fn dependent_views(catalog: &Catalog, of: &BTreeSet<TableId>) -> Vec<(Arc<ViewDef>, TableId)> {
     let mut reached = of.clone();
     let mut found = vec![];
+    let needs = |view: &ViewDef| view.reads.iter().map(|read| read.id).chain(relations_named(&view.sql)).collect::<Vec<_>>();
+    let views: Vec<_> = catalog.views.values().map(|view| (view, needs(view))).collect();
     loop {
-        let next = catalog.views.values().filter(|v| !reached.contains(&v.id)).find_map(|view| {
-            let on = view.reads.iter().map(|r| r.id).find(|id| reached.contains(id))?;
-            Some((view.clone(), on))
-        });
+        let next = views
+            .iter()
+            .filter(|(view, _)| !reached.contains(&view.id))
+            .find_map(|(view, needs)| Some(((*view).clone(), *needs.iter().find(|id| reached.contains(id))?)));
         let Some((view, on)) = next else { return found };
         reached.extend([view.id, relation_of(&view)]);
         found.push((view, on));

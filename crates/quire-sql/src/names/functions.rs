@@ -1,96 +1,41 @@
-//! Functions that users define: by their names over the search path, and by the types of their arguments.
+//! Functions that users define: the types in their declarations, and the names by which statements define and drop them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
+use arrow::datatypes::{DataType, Field};
+use datafusion::sql::sqlparser::ast::ObjectName;
+use quire_binder::Type;
+use quire_binder::builtins::{Signature, functions_named, type_info};
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
-use quire_types::{
-    ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SchemaId, SqlType, TableId, TypeId,
-};
+use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId};
 
 use crate::SqlError;
 use crate::names::function_calls;
 use crate::names::resolver::Resolver;
-use crate::names::user_types::{self, missing_type, shown};
-use crate::postgres::{builtin_functions, builtin_types};
-use crate::syntax::identifiers::split;
+use crate::syntax::identifiers::{fold, split};
 use crate::syntax::routines::{NamedType, RoutineKind, RoutineName, TypeSyntax};
-use crate::syntax::type_names::{domain_of, sql_type};
-use crate::values::sql_type_of_oid;
 
-/// Types that no column has, and functions may.
-const SYSTEM_TYPES: [&str; 28] = [
-    "void",
-    "trigger",
-    "event_trigger",
-    "anyelement",
-    "anyarray",
-    "anynonarray",
-    "anyenum",
-    "anyrange",
-    "anymultirange",
-    "anycompatible",
-    "anycompatiblearray",
-    "anycompatiblenonarray",
-    "anycompatiblerange",
-    "anycompatiblemultirange",
-    "any",
-    "name",
-    "bpchar",
-    "oid",
-    "xid",
-    "cstring",
-    "internal",
-    "refcursor",
-    "regclass",
-    "regtype",
-    "regproc",
-    "regprocedure",
-    "regnamespace",
-    "regrole",
-];
-
-const ANY_ELEMENT: [u32; 4] = [2283, 2776, 3500, 5077];
-const ANY_COMPATIBLE_NON_ARRAY: u32 = 5079;
-const ANY_ARRAY: [u32; 2] = [2277, 5078];
-const ANY_RANGE: [u32; 2] = [3831, 5080];
-const ANY_MULTIRANGE: [u32; 2] = [4537, 4538];
-const ANY_COMPATIBLE: [u32; 5] = [5077, 5078, ANY_COMPATIBLE_NON_ARRAY, 5080, 4538];
-/// Each becomes those after it without being asked.
-pub(super) const WIDER: [SqlType; 6] = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::NUMERIC, SqlType::Float4, SqlType::Float8];
-const ANY: u32 = 2276;
-pub(crate) const BPCHAR: u32 = 1042;
-/// Numbers that are names of things.
-const NUMBERS: [u32; 2] = [26, 28];
+/// Declarations name these types by their oids, although columns can have them too.
+const BY_OID: [Type; 3] = [Type::VOID, Type::NAME, Type::OID];
 
 /// What a function's declaration means by a type. 42704.
 pub(crate) fn function_type(syntax: &TypeSyntax, resolver: &Resolver<'_>) -> Result<FunctionType, SqlError> {
-    let mut ty = match &syntax.ty {
-        NamedType::OfColumn(name) => return type_of_column(name, resolver),
-        NamedType::Type(ty) => ty.clone(),
+    let ty = match &syntax.ty {
+        NamedType::OfColumn(name) => type_of_column(name, resolver)?,
+        NamedType::Type(ty) => Type::named(ty, resolver.catalog, resolver.search_path)?,
     };
-    let name = match &ty {
-        DataType::Custom(name, _) => split(name).map(|(schema, name)| schema.map_or(name.clone(), |schema| format!("{schema}.{name}")))?,
-        other => other.to_string().to_lowercase(),
-    };
-    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
-    if let Some(system) = SYSTEM_TYPES.iter().find(|system| **system == name) {
-        let oid = builtin_types::oid_by_name(system).and_then(|oid| u32::try_from(oid).ok());
-        return oid.map(FunctionType::System).ok_or_else(|| SqlError::internal(format!("type {system} has no oid")));
+    Ok(declared_as(ty, resolver.catalog))
+}
+
+/// A type as the catalog has it for a function, which knows no modifiers.
+fn declared_as(ty: Type, catalog: &Catalog) -> FunctionType {
+    let Some(held) = ty.base(catalog).plain().sql_type(catalog) else { return FunctionType::System(ty.oid) };
+    let is_held_as_itself = Type::of(held).is(ty) || !ty.is_builtin() || ty.is(Type::BPCHAR_ARRAY);
+    match ty.is_domain(catalog) {
+        true => FunctionType::Value(held, Some(TypeId(ty.oid))),
+        false if is_held_as_itself && !BY_OID.contains(&ty) && !matches!(held, SqlType::Reg(_)) => FunctionType::Value(held, None),
+        false => FunctionType::System(ty.oid),
     }
-    if matches!(&ty, DataType::Character(_) | DataType::Char(_)) {
-        return Ok(FunctionType::System(BPCHAR));
-    }
-    if name == "record" {
-        return Ok(FunctionType::RECORD);
-    }
-    user_types::resolve(&mut ty, resolver)?;
-    let is_known = sql_type(&ty);
-    let value = is_known.map_err(|error| match &ty {
-        DataType::Custom(name, _) if error.code != "3F000" => missing_type(name),
-        _ => error,
-    })?;
-    Ok(FunctionType::Value(without_length(value), domain_of(&ty)))
 }
 
 /// Whether a function came with a range: it makes values of it or of its multirange.
@@ -100,92 +45,67 @@ pub(crate) fn makes_ranges(function: &FunctionDef) -> bool {
     function.language == "internal" && is_constructor
 }
 
-/// Functions know nothing of lengths.
+/// A type without its length or digits.
 pub(crate) fn without_length(ty: SqlType) -> SqlType {
-    match ty {
-        SqlType::Varchar(_) => SqlType::Varchar(None),
-        SqlType::Char(_) => SqlType::Text,
-        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
-        SqlType::Bit(_) => SqlType::Bit(None),
-        SqlType::Varbit(_) => SqlType::Varbit(None),
-        SqlType::Array(item) => without_length(item.ty()).array(),
-        other => other,
-    }
+    Type::of(ty).plain().sql_type(&NO_DEFINITIONS).filter(|_| Type::of(ty).is_builtin()).unwrap_or(ty)
 }
 
-fn type_of_column(name: &ObjectName, resolver: &Resolver<'_>) -> Result<FunctionType, SqlError> {
-    let mut table = name.clone();
-    let column = table.0.pop().and_then(|part| part.as_ident().map(crate::syntax::identifiers::fold)).unwrap_or_default();
-    if table.0.is_empty() {
+/// `t.a%TYPE`
+pub(crate) fn type_of_column(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Type, SqlError> {
+    let mut relation = name.clone();
+    let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).unwrap_or_default();
+    if relation.0.is_empty() {
         return Err(SqlError::syntax(format!("improper %TYPE reference (too few dotted names): {column}")));
     }
-    let missing = || {
-        let relation = split(&table).map(|(_, name)| name).unwrap_or_default();
-        SqlError::new("42703", format!("column \"{column}\" of relation \"{relation}\" does not exist"))
-    };
-    if let Some(found) = resolver.find_table(&table)? {
-        let found = found.columns.iter().find(|known| known.name == column).ok_or_else(missing)?;
-        return Ok(FunctionType::Value(without_length(found.ty), found.domain));
-    }
-    let view = resolver.find_view(&table)?.ok_or_else(|| resolver.missing(&table))?;
-    let (_, ty) = view.columns.iter().find(|(known, _)| *known == column).ok_or_else(missing)?;
-    Ok(FunctionType::Value(without_length(*ty), None))
+    let (mut columns, (_, shown)) =
+        (type_of_rows(&relation, resolver)?.attributes(resolver.catalog).into_iter().flatten(), split(&relation)?);
+    let found = columns.find_map(|(known, ty)| (known == column).then_some(ty));
+    found.ok_or_else(|| SqlError::new("42703", format!("column \"{column}\" of relation \"{shown}\" does not exist")))
 }
 
-/// The type that values of it are of within queries.
+/// `t%ROWTYPE`
+pub(crate) fn type_of_rows(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Type, SqlError> {
+    let relation = resolver.find_table(name)?.map(|table| table.id).or(resolver.find_view(name)?.map(|view| view.id));
+    let id = relation.map(TypeId::of_rows).or(resolver.find_type(name)?.map(|ty| ty.id));
+    id.map(|id| Type::new(id.0)).ok_or_else(|| resolver.missing(name))
+}
+
+/// How values of a declared type are held.
 pub(crate) fn value_type(ty: FunctionType) -> SqlType {
     match ty {
         FunctionType::Value(ty, _) => ty,
-        FunctionType::System(oid) if NUMBERS.contains(&oid) => SqlType::Int8,
-        FunctionType::System(oid) => sql_type_of_oid(oid).filter(|ty| matches!(ty, SqlType::Reg(_))).unwrap_or(SqlType::Text),
+        FunctionType::System(oid) => Type::new(oid).sql_type(&NO_DEFINITIONS).unwrap_or(SqlType::Text),
     }
 }
 
-/// Whether any type will do, or any array.
-fn is_any(ty: FunctionType) -> bool {
-    matches!(ty, FunctionType::System(oid) if ANY_ELEMENT.contains(&oid) || oid == ANY || oid == ANY_COMPATIBLE_NON_ARRAY)
+/// Suffices for built-in types.
+static NO_DEFINITIONS: LazyLock<Catalog> = LazyLock::new(Catalog::default);
+
+/// The name of a type that only a call decides: `"any"`, `anyelement` and their kind.
+fn polymorphic_name(ty: FunctionType) -> Option<&'static str> {
+    let FunctionType::System(oid) = ty else { return None };
+    type_info(oid).map(|info| info.name).filter(|name| name.starts_with("any"))
 }
 
-fn is_compatible(ty: FunctionType) -> bool {
-    matches!(ty, FunctionType::System(oid) if ANY_COMPATIBLE.contains(&oid))
-}
-
-fn number_rank(ty: SqlType) -> Option<usize> {
-    WIDER.iter().position(|known| *known == without_length(ty))
-}
-
-fn is_any_array(ty: FunctionType) -> bool {
-    matches!(ty, FunctionType::System(oid) if ANY_ARRAY.contains(&oid))
-}
-
-/// Whether any range will do, or any multirange.
-fn is_any_range(ty: FunctionType) -> bool {
-    matches!(ty, FunctionType::System(oid) if ANY_RANGE.contains(&oid)) || is_any_multirange(ty)
-}
-
-fn is_any_multirange(ty: FunctionType) -> bool {
-    matches!(ty, FunctionType::System(oid) if ANY_MULTIRANGE.contains(&oid))
-}
-
-/// Whether the type is that of the arguments.
 pub(crate) fn is_polymorphic(ty: FunctionType) -> bool {
-    is_any(ty) || is_any_array(ty) || is_any_range(ty)
+    polymorphic_name(ty).is_some()
 }
 
-/// 42P13 for a result whose type no argument tells.
+/// 42P13 for a result whose type no argument decides.
 pub(crate) fn check_result(function: &FunctionDef) -> Result<(), SqlError> {
     let results = function.results().map(|result| result.ty).chain([function.returns]);
-    for result in results.filter(|ty| is_polymorphic(*ty) && *ty != FunctionType::System(ANY)) {
-        let is_range = is_any_range(result);
-        let tells = |ty: FunctionType| if is_range { is_any_range(ty) } else { is_polymorphic(ty) };
-        if !function.given().any(|argument| tells(argument.ty)) {
-            let name = builtin_types::format_type(&Catalog::default(), oid_of(result), None);
-            let wanted = match (is_range, name.starts_with("anycompatible")) {
-                (true, true) => "anycompatiblerange or anycompatiblemultirange",
-                (true, false) => "anyrange or anymultirange",
-                (false, true) => "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange",
-                (false, false) => "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange",
-            };
+    for name in results.filter_map(polymorphic_name).filter(|name| *name != "any") {
+        let wanted = match (name.ends_with("range"), name.starts_with("anycompatible")) {
+            (true, true) => "anycompatiblerange or anycompatiblemultirange",
+            (true, false) => "anyrange or anymultirange",
+            (false, true) => "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange",
+            (false, false) => "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange",
+        };
+        if !function
+            .given()
+            .filter_map(|argument| polymorphic_name(argument.ty))
+            .any(|given| wanted.split([',', ' ']).any(|ty| ty == given))
+        {
             return Err(SqlError::new("42P13", "cannot determine result data type")
                 .with_detail(format!("A result of type {name} requires at least one input of type {wanted}.")));
         }
@@ -193,174 +113,47 @@ pub(crate) fn check_result(function: &FunctionDef) -> Result<(), SqlError> {
     Ok(())
 }
 
-fn oid_of(ty: FunctionType) -> i64 {
-    if let FunctionType::System(oid) = ty { oid.into() } else { 0 }
+/// A function with the types of a call in the places of its polymorphic types. `columns` are those of its OUT arguments, if it
+/// returns a record.
+pub(crate) fn instantiated(
+    function: &Arc<FunctionDef>,
+    args: &[Type],
+    (result, columns): (Type, &[Type]),
+    catalog: &Catalog,
+) -> Arc<FunctionDef> {
+    let is_open = |ty: FunctionType| is_polymorphic(ty) || ty == FunctionType::RECORD;
+    if !function.given().any(|argument| is_open(argument.ty)) {
+        return function.clone();
+    }
+    let (mut instance, mut args, mut columns) = (FunctionDef::clone(function), args.iter(), columns.iter());
+    let actual = |declared, ty: &Type| if is_open(declared) { declared_as(*ty, catalog) } else { declared };
+    for argument in &mut instance.arguments {
+        let given = if argument.mode.is_given() { args.next() } else { None };
+        let returned = if argument.mode.is_result() { columns.next() } else { None };
+        argument.ty = actual(argument.ty, given.or(returned).unwrap_or(&result));
+    }
+    instance.returns = actual(instance.returns, &result);
+    Arc::new(instance)
 }
 
-/// The type of something declared so, for arguments of these types.
-pub(crate) fn actual_type(declared: FunctionType, function: &FunctionDef, given: &[Option<SqlType>]) -> SqlType {
-    if !is_polymorphic(declared) {
-        return value_type(declared);
+/// The field of one value that a function returns. A record is a struct if its columns are known, and otherwise its text.
+pub(crate) fn result_field(ty: Type, columns: &[(String, Type)], catalog: &Catalog) -> Field {
+    let field = |name: &str, ty: Type| ty.sql_type(catalog).unwrap_or(SqlType::Text).field(name, true);
+    match ty.is(Type::RECORD) && !columns.is_empty() {
+        true => field("item", ty).with_data_type(DataType::Struct(columns.iter().map(|(name, ty)| field(name, *ty)).collect())),
+        false => field("item", ty),
     }
-    let of_argument = |(argument, given): (&quire_types::ArgumentDef, &Option<SqlType>)| {
-        let given = (*given)?;
-        (is_any(argument.ty) && argument.ty != FunctionType::System(ANY))
-            .then_some(given)
-            .or_else(|| if is_any_array(argument.ty) { given.element() } else { None })
-            .or_else(|| if is_any_range(argument.ty) { given.range_over().map(|over| over.element()) } else { None })
-    };
-    if is_any_range(declared) {
-        let over =
-            function.given().zip(given).filter(|(argument, _)| is_any_range(argument.ty)).find_map(|(_, given)| (*given)?.range_over());
-        return over
-            .map_or(SqlType::Text, |over| if is_any_multirange(declared) { SqlType::Multirange(over) } else { SqlType::Range(over) });
-    }
-    // `anycompatible` and `anyelement` are two types in one call. For the first, numbers take the widest of their types.
-    let of_its_kind = function.given().zip(given).filter(|(argument, _)| is_compatible(argument.ty) == is_compatible(declared));
-    let wider = |one: SqlType, other: SqlType| match (number_rank(one), number_rank(other)) {
-        (Some(first), Some(second)) if is_compatible(declared) && one != other => WIDER[first.max(second)],
-        _ => one,
-    };
-    let element = of_its_kind.filter_map(of_argument).reduce(wider).unwrap_or(SqlType::Text);
-    // The digits or the length of one argument are not those of the others, nor of the result.
-    let element = match element {
-        SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
-        SqlType::Varchar(_) => SqlType::Varchar(None),
-        other => other,
-    };
-    if is_any_array(declared) { element.array() } else { element }
-}
-
-/// A function in PL/pgSQL with the types of a call in the place of its polymorphic types: each of its variables has one type. `None` for
-/// any other function. A variadic argument and `"any"` stay polymorphic, and PL/pgSQL refuses them.
-pub(crate) fn instantiated(function: &FunctionDef, given: &[Option<SqlType>]) -> Option<FunctionDef> {
-    if function.language != "plpgsql" || function.is_procedure() || !function.types().any(is_polymorphic) {
-        return None;
-    }
-    let actual = |ty: FunctionType| match is_polymorphic(ty) && ty != FunctionType::System(ANY) {
-        true => FunctionType::Value(actual_type(ty, function, given), None),
-        false => ty,
-    };
-    let mut instance = function.clone();
-    for argument in instance.arguments.iter_mut().filter(|argument| argument.mode != ArgumentMode::Variadic) {
-        argument.ty = actual(argument.ty);
-    }
-    instance.returns = actual(instance.returns);
-    Some(instance)
-}
-
-fn relation_place(catalog: &Catalog, id: TableId) -> Option<(SchemaId, &str)> {
-    let table = catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str()));
-    table.or_else(|| catalog.views.get(&id).map(|view| (view.schema, view.name.as_str())))
 }
 
 /// A type's name as PostgreSQL shows it.
 pub(crate) fn shown_type(catalog: &Catalog, path: &[String], ty: FunctionType) -> String {
-    match ty {
-        FunctionType::Value(_, Some(domain)) => catalog.types.get(domain).map_or_else(|| domain.to_string(), |ty| shown(catalog, path, ty)),
-        FunctionType::Value(value, None) => match ty.relation().and_then(|id| relation_place(catalog, id)) {
-            Some((schema, name)) => {
-                let suffix = if value.element().is_some() { "[]" } else { "" };
-                format!("{}{suffix}", function_calls::placed(catalog, path, schema, name))
-            }
-            None => user_types::named(catalog, path, value.unbounded_name()),
-        },
-        FunctionType::System(BPCHAR) => "character".into(),
-        FunctionType::System(oid) => builtin_types::format_type(catalog, oid.into(), None),
-    }
+    Type::of_function(ty).visible_name(catalog, path)
 }
 
 /// `f(integer, text)`
 pub(crate) fn signature(catalog: &Catalog, path: &[String], function: &FunctionDef) -> String {
     let types: Vec<String> = function.given().map(|argument| shown_type(catalog, path, argument.ty)).collect();
     format!("{}({})", function_calls::shown_name(catalog, path, function), types.join(","))
-}
-
-/// What a call gives for an argument.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Given {
-    /// `None` for a constant in quotes, or NULL, which may become anything.
-    pub(crate) ty: Option<SqlType>,
-}
-
-/// How well a type does for an argument: less is better. `None` where it does not.
-pub(crate) fn distance(given: Given, wanted: FunctionType) -> Option<u32> {
-    let Some(ty) = given.ty else { return Some(if value_type(wanted) == SqlType::Text { 1 } else { 2 }) };
-    let ty = without_length(ty);
-    if is_any_array(wanted) {
-        return ty.element().map(|_| 3);
-    }
-    if is_any_range(wanted) {
-        let fits = if is_any_multirange(wanted) { matches!(ty, SqlType::Multirange(_)) } else { matches!(ty, SqlType::Range(_)) };
-        return fits.then_some(3);
-    }
-    if is_any(wanted) {
-        return Some(3);
-    }
-    let wanted_ty = value_type(wanted);
-    if ty == wanted_ty {
-        return Some(0);
-    }
-    if let (Some(from), Some(to)) = (number_rank(ty), number_rank(wanted_ty)) {
-        // What is to be preferred among numbers is double precision.
-        return (from < to).then_some(if wanted_ty == SqlType::Float8 { 4 } else { 5 });
-    }
-    let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_));
-    match (ty, wanted_ty) {
-        (from, to) if is_text(from) && is_text(to) => Some(if to == SqlType::Text { 4 } else { 5 }),
-        (SqlType::Citext | SqlType::Name | SqlType::QuotedChar, to) if is_text(to) => Some(5),
-        (SqlType::Date, SqlType::Timestamptz) | (SqlType::Timestamp, SqlType::Timestamptz) => Some(4),
-        (SqlType::Date, SqlType::Timestamp) | (SqlType::Time, SqlType::Interval | SqlType::Timetz) => Some(5),
-        (SqlType::Cidr, SqlType::Inet) | (SqlType::Bit(_), SqlType::Varbit(_)) => Some(5),
-        (SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Oid, SqlType::Reg(_)) => Some(5),
-        (from, SqlType::Reg(_)) if is_text(from) || from == SqlType::Name => Some(5),
-        // An `oid` is a bigint here.
-        (SqlType::Reg(_) | SqlType::Oid, SqlType::Int8) => Some(5),
-        (SqlType::Reg(_), to) if is_text(to) => Some(6),
-        // Rows fit where any row does, and one of no declared type is cast.
-        (SqlType::Composite(_), SqlType::Composite(TypeId::RECORD)) | (SqlType::Composite(TypeId::RECORD), SqlType::Composite(_)) => {
-            Some(5)
-        }
-        _ => None,
-    }
-}
-
-/// Whether a function can be called with so many arguments.
-pub(crate) fn takes(function: &FunctionDef, count: usize) -> bool {
-    let all = function.given().count();
-    let needed = function.given().filter(|argument| argument.default.is_none()).count();
-    let is_variadic = function.given().any(|argument| argument.mode == ArgumentMode::Variadic);
-    (needed..=all).contains(&count) || is_variadic && count + 1 >= needed
-}
-
-/// Of functions of one name, the one that is meant. 42725 where several do as well as each other, `None` where none does.
-pub(crate) fn choose<'a>(candidates: &'a [Arc<FunctionDef>], given: &[Given]) -> Result<Option<&'a Arc<FunctionDef>>, SqlError> {
-    let fit = |function: &FunctionDef| {
-        let arguments: Vec<_> = function.given().collect();
-        let variadic = arguments.last().filter(|last| last.mode == ArgumentMode::Variadic);
-        let as_array = given.len() == arguments.len() && given.last().is_some_and(|last| last.ty.is_some_and(|ty| ty.element().is_some()));
-        let wanted = |at: usize| match variadic {
-            Some(last) if at + 1 >= arguments.len() && !as_array => match last.ty {
-                FunctionType::Value(ty, _) => Some(FunctionType::Value(ty.element().unwrap_or(ty), None)),
-                other => Some(if is_any_array(other) { FunctionType::System(ANY) } else { other }),
-            },
-            _ => arguments.get(at).map(|argument| argument.ty),
-        };
-        let each = given.iter().enumerate().map(|(at, given)| distance(*given, wanted(at)?));
-        let each = each.collect::<Option<Vec<u32>>>()?;
-        let exact = each.iter().filter(|distance| **distance == 0).count();
-        // The types that fit exactly count most, then one that needs no defaults, and then one that makes no array of what is given.
-        Some((given.len() - exact, each.iter().sum::<u32>(), arguments.len(), variadic.is_some() && !as_array))
-    };
-    let taking = candidates.iter().filter(|function| takes(function, given.len()));
-    let mut fitting: Vec<_> = taking.filter_map(|function| Some((fit(function)?, function))).collect();
-    fitting.sort_by_key(|(rank, _)| *rank);
-    match fitting.as_slice() {
-        [] => Ok(None),
-        [(first, _), (second, _), ..] if first == second => Err(SqlError::new("42725", "function is not unique")
-            .with_hint("Could not choose a best candidate function. You might need to add explicit type casts.")),
-        [(_, function), ..] => Ok(Some(*function)),
-    }
 }
 
 impl Resolver<'_> {
@@ -434,8 +227,8 @@ pub(crate) fn signature_of(resolver: &Resolver<'_>, routine: &RoutineName) -> Re
 pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) -> SqlError {
     let kind = routine.kind.name();
     let is_builtin = |(schema, name): &(Option<String>, String)| {
-        let count = routine.arguments.as_ref().map_or(1, Vec::len);
-        schema.as_deref().is_none_or(|schema| schema == "pg_catalog") && builtin_functions::takes(name, count)
+        let takes = |known: &Signature| routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len());
+        schema.as_deref().is_none_or(|schema| schema == "pg_catalog") && functions_named(name).iter().any(takes)
     };
     if split(&routine.name).as_ref().is_ok_and(is_builtin) {
         return SqlError::unsupported(format!("a {kind} that is built in, in this statement"));
@@ -445,41 +238,4 @@ pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) ->
         _ => signature_of(resolver, routine),
     };
     shown.map_or_else(|error| error, |shown| SqlError::new("42883", format!("{kind} {shown} does not exist")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quire_types::{ArgumentDef, ArgumentMode, FunctionBody, FunctionId};
-
-    fn function(id: u32, types: &[SqlType]) -> Arc<FunctionDef> {
-        let argument = |ty: &SqlType| ArgumentDef { name: None, mode: ArgumentMode::In, ty: FunctionType::Value(*ty, None), default: None };
-        let (returns, body) = (FunctionType::Value(SqlType::Int4, None), FunctionBody::Text(String::new()));
-        let arguments = types.iter().map(argument).collect();
-        Arc::new(FunctionDef { arguments, ..FunctionDef::new(FunctionId(id), SchemaId(2200), "f", returns, body) })
-    }
-
-    #[test]
-    fn the_nearest_types_are_meant() {
-        let all = [
-            function(1, &[SqlType::Int4]),
-            function(2, &[SqlType::Text]),
-            function(3, &[SqlType::Float8]),
-            function(4, &[SqlType::Int4, SqlType::Int4]),
-        ];
-        let chosen = |types: &[Option<SqlType>]| {
-            let given: Vec<Given> = types.iter().map(|ty| Given { ty: *ty }).collect();
-            choose(&all, &given).map(|found| found.map(|function| function.id.0)).map_err(|error| error.code)
-        };
-        assert_eq!(chosen(&[Some(SqlType::Int4)]), Ok(Some(1)));
-        assert_eq!(chosen(&[Some(SqlType::Int2)]), Ok(Some(3)));
-        assert_eq!(chosen(&[Some(SqlType::Int8)]), Ok(Some(3)));
-        assert_eq!(chosen(&[Some(SqlType::Varchar(Some(3)))]), Ok(Some(2)));
-        assert_eq!(chosen(&[None]), Ok(Some(2)), "a constant in quotes is a text first");
-        assert_eq!(chosen(&[Some(SqlType::Int4), None]), Ok(Some(4)));
-        assert_eq!(chosen(&[Some(SqlType::Bool)]), Ok(None));
-        let same = [function(1, &[SqlType::Int4, SqlType::Int8]), function(2, &[SqlType::Int8, SqlType::Int4])];
-        let given = [Given { ty: Some(SqlType::Int4) }; 2];
-        assert_eq!(choose(&same, &given).expect_err("either does").code, "42725");
-    }
 }

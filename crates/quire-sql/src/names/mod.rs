@@ -1,47 +1,14 @@
-//! What names in a statement mean: relations over the search path, columns, sequences, types.
+//! The objects that DDL names, and what it needs of them. The binder resolves the names of queries and changes.
 
-mod ambiguous_columns;
-pub(crate) mod columns;
 pub(crate) mod dependencies;
-pub(crate) mod extension_functions;
 pub(crate) mod extension_types;
-mod free_names;
 pub(crate) mod function_calls;
-pub(crate) mod function_parameters;
-pub(crate) mod function_relations;
 pub(crate) mod functions;
-mod grouped_keys;
 pub(crate) mod inherited;
-pub(crate) mod inlined_calls;
-pub(crate) mod join_using;
-mod lateral_names;
 pub(crate) mod materialized_views;
-pub(crate) mod merge_clauses;
-mod misplaced_aggregates;
-pub(crate) mod now_literals;
-mod outer_aggregates;
-pub(crate) mod planner_schema;
-pub(crate) mod plpgsql_variables;
-pub(crate) mod populated_records;
-pub(crate) mod reg_casts;
 pub(crate) mod required_rights;
-pub(crate) mod resolve_names;
 pub(crate) mod resolver;
-pub(crate) mod row_expansion;
-mod row_types;
-mod rows_in_changes;
 pub(crate) mod sequence_defaults;
-mod set_calls;
-mod shadowed_columns;
-mod shadowed_outer_columns;
-mod short_aliases;
-pub(crate) mod typed_arguments;
-mod unnested_rows;
-pub(crate) mod updatable_views;
 pub(crate) mod user_aggregate;
 pub(crate) mod user_function;
 pub(crate) mod user_types;
-pub(crate) mod view_references;
-pub(crate) mod views_as_now;
-pub(crate) mod whole_rows;
-mod written_columns;

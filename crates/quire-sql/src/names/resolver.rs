@@ -6,7 +6,6 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_types::{Catalog, SchemaDef, SequenceDef, TableDef, TypeDef, ViewDef};
 
 use crate::SqlError;
-use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::names::materialized_views;
 use crate::syntax::identifiers::{missing_relation, not_a, split};
 
@@ -26,7 +25,7 @@ impl Resolver<'_> {
                     .with_detail("System catalogs cannot be changed."))
             }
             Some(name) => {
-                let found = self.schema_named(name);
+                let found = self.schemas(schema).pop();
                 found.ok_or_else(|| SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
             }
             None => {
@@ -36,23 +35,10 @@ impl Resolver<'_> {
         }
     }
 
-    /// The schema of that name; `pg_temp` is the session's own.
-    fn schema_named(&self, name: &str) -> Option<Arc<SchemaDef>> {
-        match name {
-            TEMP_ALIAS => self.catalog.schemas.get(&TEMP_SCHEMA).cloned(),
-            name => self.catalog.schema_by_name(name).cloned(),
-        }
-    }
-
-    /// Where a relation is looked for: temporary tables come before the search path.
+    /// The schemas in which a name is looked up.
     pub(super) fn schemas(&self, schema: Option<&str>) -> Vec<Arc<SchemaDef>> {
-        match schema {
-            Some(name) => self.schema_named(name).into_iter().collect(),
-            None => {
-                let temp = self.catalog.schemas.get(&TEMP_SCHEMA).cloned();
-                temp.into_iter().chain(self.search_path.iter().filter_map(|s| self.schema_named(s))).collect()
-            }
-        }
+        let ids = quire_binder::names::schemas(self.catalog, self.search_path, schema);
+        ids.iter().filter_map(|id| self.catalog.schemas.get(id).cloned()).collect()
     }
 
     /// The table of that name, if there is one, or the materialized view.

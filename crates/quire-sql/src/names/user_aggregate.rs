@@ -1,70 +1,66 @@
-//! Aggregates that users define: `array_agg` gathers what they are given, and their functions fold these lists.
+//! Folds lists of arguments by the functions of a user's aggregate.
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringArray, UInt32Array, new_null_array};
-use arrow::compute::{interleave, take};
-use arrow::datatypes::{DataType, Field, FieldRef};
-use quire_types::{ColumnDef, ColumnId, FunctionDef, FunctionKind, FunctionType, SqlType, UserFunctions};
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_null_array};
+use arrow::compute::{cast, interleave, take};
+use arrow::datatypes::FieldRef;
+use quire_binder::{Binder, Environment, Options, Type};
+use quire_types::{FunctionDef, FunctionKind, SqlType};
 
-use crate::names::user_function::FunctionCall;
-use crate::{SqlError, values};
+use crate::SqlError;
+use crate::base::wire_values::as_stored;
+use crate::names::functions::{instantiated, value_type};
+use crate::names::user_function::{Calls, FunctionCall, internal};
+use crate::values::{TimeContext, parse_text};
 
-/// How an aggregate comes to its value.
-#[derive(Debug)]
-pub(crate) struct Folding {
+/// The functions of an aggregate, with the types of one call.
+pub(crate) struct Fold {
     pub(crate) transition: Arc<FunctionDef>,
     finish: Option<Arc<FunctionDef>>,
-    pub(crate) state: FunctionType,
+    state: SqlType,
     initial: Option<String>,
-}
-
-fn internal(error: arrow::error::ArrowError) -> SqlError {
-    SqlError::internal(error.to_string())
+    /// Each item of a list is a row that begins with the arguments. Otherwise the item is the only argument.
+    gathers_rows: bool,
 }
 
 fn picked(array: &dyn Array, rows: impl Iterator<Item = usize>) -> Result<ArrayRef, SqlError> {
     take(array, &UInt32Array::from_iter_values(rows.map(|row| row as u32)), None).map_err(internal)
 }
 
-impl Folding {
-    /// Of an aggregate.
-    pub(crate) fn of(function: &FunctionDef, functions: &UserFunctions) -> Option<Folding> {
+impl Fold {
+    pub(crate) fn of(function: &FunctionDef, args: &[Type], result: Type, gathers_rows: bool, env: &dyn Environment) -> Option<Fold> {
         let FunctionKind::Aggregate(aggregate) = &function.kind else { return None };
-        Some(Folding {
-            transition: functions.get(aggregate.transition)?.clone(),
-            finish: aggregate.finish.and_then(|finish| functions.get(finish)).cloned(),
-            state: aggregate.state,
+        let declared: Vec<Type> = function.given().map(|argument| Type::of_function(argument.ty)).collect();
+        let (binder, catalog) = (Binder::new(env, Options::default(), vec![]), env.catalog());
+        let state = binder.actual_type(Type::of_function(aggregate.state), args, &declared).ok()?.plain();
+        let instance = |id, args: &[Type], result| Some(instantiated(catalog.functions.get(id)?, args, (result, &[]), catalog));
+        Some(Fold {
+            transition: instance(aggregate.transition, &[&[state], args].concat(), state)?,
+            finish: aggregate.finish.and_then(|finish| instance(finish, &[state], result)),
+            state: state.sql_type(catalog)?,
             initial: aggregate.initial.clone(),
+            gathers_rows,
         })
     }
 
-    fn start(&self, state: SqlType, rows: usize, home: &values::Home<'_>) -> Result<ArrayRef, SqlError> {
-        let Some(initial) = &self.initial else { return Ok(new_null_array(&state.arrow(), rows)) };
-        let text: ArrayRef = Arc::new(StringArray::from(vec![initial.as_str(); rows]));
-        let column = ColumnDef::new(ColumnId(0), "state", state);
-        Ok(values::coerce(text, &Field::new("state", DataType::Utf8, true), &column, "", home)?)
-    }
-
-    /// The value of each row's lists, one for each argument. All rows take their next items at once. `ty` is what the state is in this call.
-    pub(crate) fn fold(
-        &self,
-        lists: &[ArrayRef],
-        (ty, finished): (SqlType, &FieldRef),
-        rows: usize,
-        home: &values::Home<'_>,
-        run: impl Fn(FunctionCall) -> Result<ArrayRef, SqlError>,
-    ) -> Result<ArrayRef, SqlError> {
-        let lists: Vec<&ListArray> = lists.iter().map(|list| list.as_list::<i32>()).collect();
-        let length = |row: usize| lists.iter().map(|list| if list.is_null(row) { 0 } else { list.value_length(row) }).max().unwrap_or(0);
-        let gives = Arc::new(ty.field(&self.transition.name, true));
-        let is_strict = self.transition.is_strict;
-        let mut state = self.start(ty, rows, home)?;
+    /// The aggregate's value for each list. All lists take their next items at once.
+    pub(crate) fn run(&self, lists: &ArrayRef, result: &FieldRef, home: &TimeContext<'_>, calls: &Calls) -> Result<ArrayRef, SqlError> {
+        let (rows, lists) = (lists.len(), lists.as_list::<i32>());
+        let items = if self.gathers_rows { lists.values().as_struct().columns() } else { std::slice::from_ref(lists.values()) };
+        let items =
+            items.iter().zip(self.transition.given().skip(1)).map(|(items, declared)| as_stored(items, value_type(declared.ty), home));
+        let items = items.collect::<Result<Vec<_>, _>>()?;
+        let length = |row: usize| if lists.is_null(row) { 0 } else { lists.value_length(row) };
+        let (gives, is_strict) = (Arc::new(self.state.field("state", true)), self.transition.is_strict);
+        let mut state = match &self.initial {
+            Some(initial) => picked(&parse_text(self.state, initial, home)?, std::iter::repeat_n(0, rows))?,
+            None => new_null_array(&self.state.arrow(), rows),
+        };
         for at in 0..(0..rows).map(length).max().unwrap_or(0) {
-            let place = |list: &ListArray, row: usize| (list.value_offsets()[row] + at) as usize;
-            // A strict function sees no NULL, and where there is no state yet the first item is it.
-            let counts =
-                |row: &usize| length(*row) > at && !(is_strict && lists.iter().any(|list| list.values().is_null(place(list, *row))));
+            let place = |row: &usize| (lists.value_offsets()[*row] + at) as usize;
+            // A strict function sees no NULL, and the first item becomes the state if there is none yet.
+            let counts = |row: &usize| length(*row) > at && !(is_strict && items.iter().any(|items| items.is_null(place(row))));
             let (begin, go_on): (Vec<usize>, Vec<usize>) = (0..rows).filter(counts).partition(|row| is_strict && state.is_null(*row));
             let mut next: Vec<(usize, usize)> = (0..rows).map(|row| (0, row)).collect();
             let mut sources = vec![state.clone()];
@@ -72,22 +68,15 @@ impl Folding {
                 changed.iter().enumerate().for_each(|(at, row)| next[*row] = (sources.len(), at));
                 sources.push(made);
             };
-            if let (false, Some(list)) = (begin.is_empty(), lists.first()) {
-                let first = picked(list.values(), begin.iter().map(|row| place(list, *row)))?;
-                put(&begin, arrow::compute::cast(&first, &ty.arrow()).map_err(internal)?);
+            if let (false, Some(items)) = (begin.is_empty(), items.first()) {
+                put(&begin, cast(&picked(items, begin.iter().map(place))?, &self.state.arrow()).map_err(internal)?);
             }
-            if !go_on.is_empty() {
-                let mut arguments = vec![picked(&state, go_on.iter().copied())?];
-                for list in &lists {
-                    arguments.push(picked(list.values(), go_on.iter().map(|row| place(list, *row)))?);
-                }
-                let call = FunctionCall { function: self.transition.clone(), arguments, gives: gives.clone(), rows: go_on.len() };
-                put(&go_on, run(call)?);
-            }
-            let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
-            state = interleave(&sources, &next).map_err(internal)?;
+            let arguments = items.iter().map(|items| picked(items, go_on.iter().map(place)));
+            let arguments = [picked(&state, go_on.iter().copied())].into_iter().chain(arguments).collect::<Result<_, _>>()?;
+            put(&go_on, calls.run(FunctionCall { function: self.transition.clone(), arguments, gives: gives.clone(), rows: go_on.len() })?);
+            state = interleave(&sources.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &next).map_err(internal)?;
         }
         let Some(finish) = &self.finish else { return Ok(state) };
-        run(FunctionCall { function: finish.clone(), arguments: vec![state], gives: finished.clone(), rows })
+        calls.run(FunctionCall { function: finish.clone(), arguments: vec![state], gives: result.clone(), rows })
     }
 }

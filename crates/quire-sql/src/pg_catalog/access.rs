@@ -16,9 +16,9 @@ use crate::SqlError;
 use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
 use crate::base::locale;
 use crate::names::materialized_views::{plain_tables, plain_views};
-use crate::names::reg_casts::schema_oid;
 use crate::names::required_rights::secrets_refusal;
 use crate::pg_catalog::object_names;
+use crate::pg_catalog::object_names::schema_oid;
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
 use crate::pg_catalog::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
@@ -426,7 +426,7 @@ fn on(
 ) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 2, rows)?;
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let wanted = text_of(argument(args, 1)?)?;
     let mut out = vec![];
     for ((name, role), wanted) in names(argument(args, 0)?)?.into_iter().zip(roles).zip(wanted.as_string::<i32>()) {
@@ -451,7 +451,7 @@ fn on(
 fn on_relations(cell: &ScopeCell, args: &[ArrayRef], rows: usize, kind: ObjectKind, any_column: bool) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 2, rows)?;
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let (ids, wanted) = (oids(&seen, argument(args, 0)?)?, text_of(argument(args, 1)?)?);
     let mut out = vec![];
     for ((id, role), wanted) in ids.iter().zip(roles).zip(wanted.as_string::<i32>()) {
@@ -484,7 +484,7 @@ fn on_system_relation(catalog: &Catalog, id: i64, role: RoleId, wanted: &[(Right
 fn on_columns(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 3, rows)?;
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let (ids, columns) = (oids(&seen, argument(args, 0)?)?, names(argument(args, 1)?)?);
     let wanted = text_of(argument(args, 2)?)?;
     let mut out = vec![];

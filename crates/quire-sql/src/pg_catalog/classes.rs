@@ -8,28 +8,29 @@ use arrow::array::{AsArray, Float32Array, Int32Array};
 use arrow::datatypes::{Float32Type, Int64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
+use quire_binder::Type;
 use quire_types::{
-    AttributeDef, Catalog, ColumnId, ConstraintKind, Generated, RightsTarget, SchemaId, SqlType, TableDef, TableId, TypeDef, TypeId,
-    TypeKind, ViewCheck, ViewDef,
+    AttributeDef, Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, RightsTarget, SchemaId, SqlType, TableDef, TableId,
+    TypeDef, TypeId, TypeKind, ViewCheck, ViewDef,
 };
 
 use crate::base::builtin::{INFORMATION_SCHEMA, OWNER, PG_CATALOG, SYSTEM_SCHEMAS, TEMP_SCHEMA};
+use crate::lower::definitions::index_column_names;
 use crate::names::extension_types;
 use crate::names::inherited::constraints_below;
 use crate::names::materialized_views::{owner, plain_views};
+use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, count, int, oid, text, texts, truth};
 use crate::pg_catalog::sizes::table_bytes;
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{access, deparse, domains, indexes, partitions, sequences, types};
+use crate::pg_catalog::{access, domains, indexes, partitions, types};
 use crate::planner::sequence_relation;
 use crate::postgres::builtin_types;
 use crate::postgres::oids::{composite_class_oid, default_oid, index_oid, row_type_oid};
 use crate::postgres::operator_classes::method_oid;
 use crate::postgres::relations::{self, Relation};
-use crate::syntax::index_names::index_columns;
 use crate::table::row_places::BLOCK_ROWS;
 use crate::values;
-use crate::values::Home;
 
 /// Access methods, by their oids in `pg_am`.
 const HEAP: i64 = 2;
@@ -118,7 +119,7 @@ fn table_class(seen: &Seen<'_>, table: &TableDef) -> Row {
     if table.is_partitioned() {
         row.extend(Row::from([("relkind", text("p")), ("relam", oid(0)), ("relfilenode", oid(0))]));
     }
-    if let Some(bound) = partitions::bound_definition(seen.catalog, table, &Home::unknown()) {
+    if let Some(bound) = partitions::bound_definition(seen, table) {
         row.insert("relpartbound", text(bound));
     }
     row.insert("relchecks", count(table.constraints.iter().filter(|c| is_check(&c.kind)).count()));
@@ -224,19 +225,13 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
 }
 
 /// `pg_attribute` of what users made.
-pub(super) fn attributes(catalog: &Catalog) -> Vec<Row> {
+pub(super) fn attributes(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
         rows.extend(system_columns(table.id.0.into()));
         for (i, column) in table.columns.iter().enumerate() {
-            let mut row = typed_attribute(table.id.0.into(), i + 1, &column.name, column.ty, !column.nullable);
-            if let Some(digits) = column.digits {
-                row.insert("atttypmod", int(values::seconds_modifier(column.ty, digits)));
-            }
-            if let Some(id) = column.domain {
-                row.insert("atttypid", oid(id.0));
-                row.insert("atttypmod", int(-1));
-            }
+            let mut row = column_attribute(catalog, table.id.0.into(), i + 1, column);
             let has_default = column.default.is_some() && !domains::gives_default(catalog, column);
             row.insert("atthasdef", truth(has_default || matches!(column.generated, Some(Generated::Stored(_)))));
             row.insert("atthasmissing", truth(column.missing.is_some()));
@@ -258,7 +253,8 @@ pub(super) fn attributes(catalog: &Catalog) -> Vec<Row> {
         }
         for (ordinal, ..) in table.indexes() {
             let (index, kind) = (index_oid(table, ordinal as usize), &table.constraints[ordinal as usize].kind);
-            let columns = index_columns(table, kind).into_iter().zip(indexes::column_types(table, kind));
+            let form = kind.index_form().cloned().unwrap_or_else(|| IndexForm::over(kind.index_columns().unwrap_or_default()));
+            let columns = index_column_names(seen.cell, table, &form).into_iter().zip(indexes::column_types(table, kind));
             rows.extend((1..).zip(columns).map(|(number, (name, ty))| typed_attribute(index, number, &name, ty, false)));
         }
     }
@@ -268,8 +264,8 @@ pub(super) fn attributes(catalog: &Catalog) -> Vec<Row> {
     }
     rows.extend(parts_of_composites(catalog));
     for view in plain_views(catalog) {
-        for (number, (name, ty)) in (1..).zip(&view.columns) {
-            let mut row = typed_attribute(view.id.0.into(), number as usize, name, *ty, false);
+        for (number, column) in (1..).zip(definitions::view_columns(seen, view)) {
+            let mut row = column_attribute(catalog, view.id.0.into(), number as usize, &column);
             access::rights_on(catalog, RightsTarget::Column(view.id, ColumnId(number)))
                 .into_iter()
                 .for_each(|rights| row.insert("attacl", rights));
@@ -322,17 +318,15 @@ pub(super) fn defaults(seen: &Seen<'_>) -> Vec<Row> {
     let mut rows = vec![];
     for table in seen.catalog.tables.values() {
         for (i, column) in table.columns.iter().enumerate() {
-            let text_of = match (&column.default, &column.generated) {
-                (_, Some(Generated::Stored(sql))) => deparse::check(table, sql, false),
-                (Some(_), _) if domains::gives_default(seen.catalog, column) => continue,
-                (Some(default), _) => sequences::default(seen, default, column.ty),
-                (None, _) => continue,
-            };
+            let has_own = column.default.is_some() && !domains::gives_default(seen.catalog, column);
+            if !has_own && !matches!(column.generated, Some(Generated::Stored(_))) {
+                continue;
+            }
             rows.push(Row::from([
                 ("oid", oid(default_oid(table, i))),
                 ("adrelid", oid(table.id.0)),
                 ("adnum", count(i + 1)),
-                ("adbin", text(text_of)),
+                ("adbin", Node::ColumnDefault.of(table.id.0, i)),
             ]));
         }
     }
@@ -415,4 +409,14 @@ pub(super) fn namespaces(catalog: &Catalog) -> Vec<Row> {
         row
     };
     SYSTEM_SCHEMAS.into_iter().chain(user).map(row).collect()
+}
+
+/// A row of `pg_attribute` with the column's domain and modifier.
+fn column_attribute(catalog: &Catalog, relation: i64, number: usize, column: &ColumnDef) -> Row {
+    let (mut row, ty) = (typed_attribute(relation, number, &column.name, column.ty, !column.nullable), Type::of_column(column, catalog));
+    if column.domain.is_some() || column.digits.is_some() {
+        row.insert("atttypid", oid(ty.oid));
+        row.insert("atttypmod", int(ty.modifier));
+    }
+    row
 }

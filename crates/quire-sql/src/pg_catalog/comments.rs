@@ -126,7 +126,7 @@ fn fixed_texts() -> &'static Texts {
             let number = |name: &str| batch.column_by_name(name).and_then(|c| c.as_primitive_opt::<Int64Type>());
             let (objects, classes) = (number("objoid")?, number("classoid")?);
             let columns = batch.column_by_name("objsubid")?.as_primitive_opt::<Int32Type>()?;
-            let texts = batch.column_by_name("description")?.as_string_opt::<i32>()?;
+            let texts = batch.column_by_name("description")?.as_string_view_opt()?;
             let mut read = Texts::new();
             for row in 0..batch.num_rows() {
                 let key = (objects.value(row), i64::from(columns.value(row)));
@@ -159,7 +159,7 @@ fn classes(args: &[ArrayRef], position: usize, rows: usize) -> Result<Vec<Option
 pub(super) fn of_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let objects = udf::oids(&Seen::of(&scope, &path), argument(args, 0)?)?;
+    let objects = udf::oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
     let (classes, own) = (classes(args, 1, rows)?, own_texts(&scope.catalog));
     let texts = objects.iter().zip(classes).map(|(object, class)| {
         let object = object?;
@@ -187,7 +187,7 @@ pub(super) fn of_shared_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize)
 pub(super) fn of_column(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let relations = udf::oids(&Seen::of(&scope, &path), argument(args, 0)?)?;
+    let relations = udf::oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
     let numbers = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
     let own = own_texts(&scope.catalog);
     let texts = relations.iter().zip(numbers.as_primitive::<Int64Type>()).map(|(relation, number)| {

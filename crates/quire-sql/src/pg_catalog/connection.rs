@@ -14,7 +14,7 @@ use crate::pg_catalog::server::{may_watch, moment};
 use crate::pg_catalog::udf::{Body, register_all, repeat, wrong_argument};
 use crate::transaction::cluster::SeenSession;
 use crate::transaction::scope::ScopeCell;
-use crate::values::Home;
+use crate::values::TimeContext;
 use crate::{SqlError, values};
 
 pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
@@ -33,7 +33,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 
 fn address(of: Option<SocketAddr>, rows: usize) -> Result<ArrayRef, SqlError> {
     let Some(of) = of else { return Ok(arrow::array::new_null_array(&SqlType::Inet.arrow(), rows)) };
-    let one = values::parse_text(SqlType::Inet, &of.ip().to_canonical().to_string(), &Home::new("UTC", 0))?;
+    let one = values::parse_text(SqlType::Inet, &of.ip().to_canonical().to_string(), &TimeContext::new("UTC", 0))?;
     arrow::compute::take(&one, &Int32Array::from(vec![0; rows]), None).map_err(wrong_argument)
 }
 

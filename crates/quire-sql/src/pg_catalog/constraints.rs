@@ -1,15 +1,15 @@
 //! Keys and constraints: `pg_constraint`, and how they are written.
 
 use quire_functions::quoted;
-use quire_types::{Catalog, ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
+use quire_types::{ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
 
 use crate::names::inherited::constraints_below;
+use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{deparse, domains, indexes};
+use crate::pg_catalog::{domains, indexes};
 use crate::postgres::oids::{constraint_oid, index_oid};
 use crate::postgres::operator_classes::{operator_between, operator_oid};
-use crate::syntax::mentioned_columns;
 
 pub(super) fn attribute_number(table: &TableDef, id: ColumnId) -> i16 {
     table.columns.iter().position(|c| c.id == id).map_or(0, |i| i as i16 + 1)
@@ -20,7 +20,8 @@ fn key(table: &TableDef, columns: &[ColumnId]) -> Vec<i16> {
 }
 
 /// `pg_constraint`.
-pub(super) fn constraints(catalog: &Catalog) -> Vec<Row> {
+pub(super) fn constraints(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
         let above: Vec<_> = catalog.parents(table).map(|parent| (parent, constraints_below(parent, table))).collect();
@@ -55,8 +56,8 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Row> {
                     if matches!(constraint.kind, ConstraintKind::PrimaryKey(_)) { "p" } else { "u" }
                 }
                 ConstraintKind::Check(sql) => {
-                    row.insert("conkey", numbers(key(table, &mentioned_columns::check_columns(table, sql))));
-                    row.insert("conbin", text(deparse::check(table, sql, false)));
+                    row.insert("conkey", numbers(key(table, &definitions::check_columns(seen.cell, table, sql))));
+                    row.insert("conbin", Node::Condition.of(table.id.0, ordinal));
                     "c"
                 }
                 ConstraintKind::ForeignKey { columns, references, referenced, on_delete, on_update, full } => {
@@ -135,14 +136,14 @@ pub(super) fn column_list(table: &TableDef, columns: &[ColumnId]) -> String {
 /// `pg_get_constraintdef`.
 pub(super) fn constraint_definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<String> {
     let Some((table, ordinal)) = seen.known.constraint(seen.catalog, oid) else {
-        return domains::check_definition(seen.catalog, oid, pretty);
+        return domains::check_definition(seen, oid, pretty);
     };
     let constraint = table.constraints.get(ordinal)?;
     let (deferrable, not_valid) = attributes(constraint);
     Some(match &constraint.kind {
         ConstraintKind::PrimaryKey(columns) => format!("PRIMARY KEY ({}){deferrable}", column_list(table, columns)),
         ConstraintKind::Unique(columns) => format!("UNIQUE ({}){deferrable}", column_list(table, columns)),
-        ConstraintKind::Check(sql) => format!("CHECK ({}){not_valid}", deparse::check(table, sql, pretty)),
+        ConstraintKind::Check(sql) => format!("CHECK ({}){not_valid}", definitions::condition(seen.cell, table, sql, pretty)),
         ConstraintKind::ForeignKey { references, .. } => {
             foreign_key_definition(table, constraint, seen.catalog.tables.get(references)?, &seen.class_name(references.0.into()))
         }

@@ -1,24 +1,23 @@
 //! What depends on what: `pg_depend`, by which tools put definitions in order, and `pg_rewrite`, which has the views' queries.
 
+use quire_binder::tree::{Body, HiddenColumn, Query, Relation, Source, walk};
 use quire_types::{
-    AttributeDef, Catalog, ColumnId, ConstraintDef, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef,
-    TableId, TypeId, TypeKind, ViewDef, ViewRead,
+    AttributeDef, Catalog, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef, TableId,
+    TypeId, TypeKind, ViewDef,
 };
 
 use crate::base::builtin::{BLOOM, EXTENSIONS as EXTENSIONS_BUILT_IN};
+use crate::names::dependencies::relations_named;
 use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
 use crate::names::materialized_views::relation_of;
-use crate::names::sequence_defaults::sequences_of;
-use crate::names::view_references::written;
 use crate::pg_catalog::constraints::{attribute_number, referenced_index};
+use crate::pg_catalog::definitions;
 use crate::pg_catalog::extensions;
-use crate::pg_catalog::object_names::relations_named;
 use crate::pg_catalog::rows::{Row, count, oid, text, truth};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
-use crate::syntax::grouping::grouped_columns;
-use crate::syntax::mentioned_columns::check_columns;
 use crate::syntax::user_calls;
 use crate::values;
 
@@ -52,9 +51,8 @@ fn row(thing: Thing, on: Thing, kind: &str) -> Row {
 
 /// What a definition's text depends on: the users' functions, types and relations that it names, and the sequences that it takes values from.
 fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
-    let mut things: Vec<Thing> = sequences_of(sql).into_iter().map(|sequence| (CLASSES, sequence.0.into(), 0)).collect();
     let is_there = |id: TableId| catalog.tables.contains_key(&id) || catalog.views.contains_key(&id) || catalog.sequences.contains_key(&id);
-    things.extend(relations_named(sql).filter(|id| u32::try_from(*id).is_ok_and(|id| is_there(TableId(id)))).map(|id| (CLASSES, id, 0)));
+    let mut things: Vec<Thing> = relations_named(sql).into_iter().filter(|id| is_there(*id)).map(|id| (CLASSES, id.0.into(), 0)).collect();
     // Lasting names are in quotes, and have a colon.
     for name in sql.split('"').skip(1).step_by(2).filter(|name| name.contains(':')) {
         let digits = name.split(':').nth(1).map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default());
@@ -78,7 +76,8 @@ fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<Thing> {
 /// `pg_depend`: relations on their schemas, sequences on the columns that own them, rows' types on tables, tables on those above them,
 /// columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types and operator classes on their extensions, and
 /// every definition on what its text names.
-pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
+pub(super) fn rows(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
     for sequence in catalog.sequences.values() {
         let Some((table, column)) = sequence.owner.and_then(|(table, column)| Some((catalog.tables.get(&table)?, column))) else {
@@ -108,7 +107,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
             rows.push(row(thing, own, if generated.is_some() { "i" } else { "a" }));
             rows.extend(named_in(sql, catalog).into_iter().map(|named| row(thing, named, "n")));
         }
-        rows.extend(of_constraints(table, catalog));
+        rows.extend(of_constraints(table, seen));
     }
     for ty in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Composite(_))) {
         let class = composite_class_oid(ty.id);
@@ -134,7 +133,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         let rule = (RULES, rule_oid(id), 0);
         rows.push(row(rule, (CLASSES, id.into(), 0), "i"));
         rows.extend(view.reads.iter().map(|read| row(rule, (CLASSES, read.id.0.into(), 0), "n")));
-        rows.extend(named_in(&view.sql, catalog).into_iter().chain(keys_grouped_by(view, catalog)).map(|thing| row(rule, thing, "n")));
+        rows.extend(named_in(&view.sql, catalog).into_iter().chain(keys_grouped_by(view, seen)).map(|thing| row(rule, thing, "n")));
         rows.extend(view.rows_in().is_none().then(|| row((CLASSES, id.into(), 0), (SCHEMAS, view.schema.0.into(), 0), "n")));
     }
     for function in catalog.functions.0.values() {
@@ -150,6 +149,13 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         // Dumps leave out what comes with a range.
         let made_with = function.returns.of_user().filter(|_| makes_ranges(function));
         rows.extend(made_with.map(|ty| row(thing, (TYPES, ty.0.into(), 0), "i")));
+        rows.extend(
+            function
+                .given()
+                .filter_map(|argument| argument.default.as_ref())
+                .flat_map(|sql| named_in(sql, catalog))
+                .map(|named| row(thing, named, "n")),
+        );
         if let FunctionBody::Parsed { sql, reads } = &function.body {
             rows.extend(named_in(sql, catalog).into_iter().filter(|named| *named != thing).map(|named| row(thing, named, "n")));
             rows.extend(reads.iter().map(|read| row(thing, (CLASSES, read.id.0.into(), 0), "n")));
@@ -171,21 +177,32 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// The primary keys that a view groups by: it may show other columns of their tables, which it can only when they are there.
-fn keys_grouped_by(view: &ViewDef, catalog: &Catalog) -> Vec<Thing> {
-    let Some(query) = view.sql.contains("GROUP BY").then(|| written(view)).flatten() else { return vec![] };
-    let grouped = grouped_columns(&query);
-    let key_of = |read: &ViewRead| {
-        let table = catalog.tables.get(&read.id)?;
-        let is_grouped = |id: &ColumnId| read.columns.iter().any(|(known, then)| known == id && grouped.contains(then));
-        let is_key = |constraint: &ConstraintDef| matches!(&constraint.kind, ConstraintKind::PrimaryKey(key) if key.iter().all(is_grouped));
-        Some((CONSTRAINTS, constraint_oid(table, table.constraints.iter().position(is_key)?), 0))
-    };
-    view.reads.iter().filter_map(key_of).collect()
+fn keys_grouped_by(view: &ViewDef, seen: &Seen<'_>) -> Vec<Thing> {
+    let Some(query) = view.sql.contains("GROUP BY").then(|| definitions::view_query(seen.cell, view)).flatten() else { return vec![] };
+    let (mut determined, mut keys) = (vec![], vec![]);
+    query.walk(&mut |node| {
+        match node {
+            walk::Node::Query(Query { body: Body::Select(select), .. }) => {
+                determined
+                    .extend(select.grouping.iter().flat_map(|grouping| &grouping.determined).filter_map(|(_, column)| column.as_column()));
+            }
+            walk::Node::Relation(Relation { id, columns, source: Source::Table(table), .. })
+                if columns.iter().map(|column| column.id).chain([HiddenColumn::WholeRow.id(*id)]).any(|id| determined.contains(&id)) =>
+            {
+                let key = table.def.constraints.iter().position(|constraint| matches!(constraint.kind, ConstraintKind::PrimaryKey(_)));
+                keys.extend(key.map(|key| (CONSTRAINTS, constraint_oid(&table.def, key), 0)));
+            }
+            _ => {}
+        }
+        true
+    });
+    keys
 }
 
 /// An index comes after its table or, where it is that of a constraint, goes with this; a foreign key comes after the key that it refers to. Who
 /// restores a dump by several connections knows by that what has to wait for what.
-fn of_constraints(table: &TableDef, catalog: &Catalog) -> Vec<Row> {
+fn of_constraints(table: &TableDef, seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
     let columns = |of: &TableDef, ids: &[ColumnId]| -> Vec<Thing> {
         let numbers: Vec<usize> = ids.iter().map(|id| attribute_number(of, *id) as usize).collect();
@@ -197,7 +214,7 @@ fn of_constraints(table: &TableDef, catalog: &Catalog) -> Vec<Row> {
         let (own, index) = ((CONSTRAINTS, constraint_oid(table, ordinal), 0), (CLASSES, index_oid(table, ordinal), 0));
         let dependent = if constraint.is_constraint() { own } else { index };
         let of_table = match &constraint.kind {
-            ConstraintKind::Check(sql) => check_columns(table, sql),
+            ConstraintKind::Check(sql) => definitions::check_columns(seen.cell, table, sql),
             ConstraintKind::ForeignKey { columns, .. } => columns.clone(),
             kind => kind.index_columns().map(<[ColumnId]>::to_vec).unwrap_or_default(),
         };

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use quire_binder::Type;
+use quire_binder::stored::Site;
 use quire_types::{Catalog, ColumnDef, DomainDef, SqlType, TypeDef};
 
-use crate::names::function_calls;
-use crate::names::sequence_defaults::{sequences_of, shown_default};
 use crate::names::user_types::domain_default;
-use crate::pg_catalog::deparse;
+use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::builtin_types;
 use crate::postgres::oids::{domain_check_oid, schema_name};
 use crate::values;
@@ -32,7 +33,7 @@ fn category(ty: SqlType) -> &'static str {
 }
 
 /// Columns of `pg_type`.
-pub(super) fn type_row(catalog: &Catalog, domain: &DomainDef) -> Row {
+pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row {
     let base = values::oid_of(domain.ty);
     let info = builtin_types::by_oid(base.into());
     let mut row = Row::from([
@@ -52,20 +53,15 @@ pub(super) fn type_row(catalog: &Catalog, domain: &DomainDef) -> Row {
         ("typnotnull", truth(domain.not_null)),
     ]);
     if let Some(default) = &domain.default {
-        let placed = |oid: i64| {
-            let sequence = u32::try_from(oid).ok().and_then(|id| catalog.sequences.get(&quire_types::TableId(id)));
-            sequence.map_or_else(|| oid.to_string(), |sequence| function_calls::placed(catalog, &[], sequence.schema, &sequence.name))
-        };
-        let default = if sequences_of(default).is_empty() { deparse::default(default, domain.ty) } else { shown_default(default, placed) };
-        row.insert("typdefault", text(&default));
-        row.insert("typdefaultbin", text(default));
+        row.insert("typdefault", text(definitions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
+        row.insert("typdefaultbin", Node::DomainDefault.of(ty.id.0, 0));
     }
     row
 }
 
 /// Rows of `pg_constraint`.
 pub(super) fn checks(catalog: &Catalog) -> Vec<Row> {
-    let of = |ty: &Arc<TypeDef>, domain: &DomainDef, ordinal: usize, (name, sql): &(String, String)| {
+    let of = |ty: &Arc<TypeDef>, ordinal: usize, (name, _): &(String, String)| {
         Row::from([
             ("oid", oid(domain_check_oid(ty.id, ordinal))),
             ("conname", text(name)),
@@ -77,27 +73,28 @@ pub(super) fn checks(catalog: &Catalog) -> Vec<Row> {
             ("confupdtype", text(" ")),
             ("confdeltype", text(" ")),
             ("confmatchtype", text(" ")),
-            ("conbin", text(deparse::domain_check(domain.ty, sql, false))),
+            ("conbin", Node::DomainCheck.of(ty.id.0, ordinal)),
         ])
     };
     let mut rows = vec![];
     for (ty, domain) in all(catalog) {
-        rows.extend(domain.checks.iter().enumerate().map(|(ordinal, check)| of(ty, domain, ordinal, check)));
+        rows.extend(domain.checks.iter().enumerate().map(|(ordinal, check)| of(ty, ordinal, check)));
     }
     rows
 }
 
 /// `pg_get_constraintdef` of one of them.
-pub(super) fn check_definition(catalog: &Catalog, id: i64, pretty: bool) -> Option<String> {
-    all(catalog).find_map(|(ty, domain)| {
+pub(super) fn check_definition(seen: &Seen<'_>, id: i64, pretty: bool) -> Option<String> {
+    all(seen.catalog).find_map(|(ty, domain)| {
         let (_, (_, sql)) = domain.checks.iter().enumerate().find(|(ordinal, _)| domain_check_oid(ty.id, *ordinal) == id)?;
-        Some(format!("CHECK ({})", deparse::domain_check(domain.ty, sql, pretty)))
+        Some(format!("CHECK ({})", definitions::shown(seen.cell, Site::Domain(base_of(domain)), sql, pretty)))
     })
 }
 
 /// Whether a column's default is its domain's, and is shown there.
 pub(super) fn gives_default(catalog: &Catalog, column: &ColumnDef) -> bool {
-    column.domain.is_some_and(|id| column.default.is_some() && column.default == domain_default(&catalog.types, id))
+    Type::element_domain(column, catalog).is_none()
+        && column.domain.is_some_and(|id| column.default.is_some() && column.default == domain_default(&catalog.types, id))
 }
 
 // --- information_schema -------------------------------------------------------------------------
@@ -120,19 +117,23 @@ fn over(catalog: &Catalog, domain: &DomainDef) -> Option<Row> {
 /// What `columns` says of a column's domain.
 pub(super) fn of_column(catalog: &Catalog, column: &ColumnDef) -> Option<Row> {
     let ty = catalog.types.get(column.domain?)?;
+    if Type::element_domain(column, catalog).is_some() {
+        return Some(Row::from([("udt_schema", text(schema_name(catalog, ty.schema))), ("udt_name", text(format!("_{}", ty.name)))]));
+    }
     let mut row = named(catalog, ty);
     ty.domain().and_then(|domain| over(catalog, domain)).into_iter().for_each(|of| row.extend(of));
     Some(row)
 }
 
 /// `domains`, with what `of_type` says of the type of their values.
-pub(super) fn domains(catalog: &Catalog, of_type: impl Fn(SqlType) -> Row) -> Vec<Row> {
+pub(super) fn domains(seen: &Seen<'_>, of_type: impl Fn(SqlType) -> Row) -> Vec<Row> {
+    let catalog = seen.catalog;
     let rows = all(catalog).map(|(ty, domain)| {
         let mut row = of_type(domain.ty);
         row.extend(named(catalog, ty));
         over(catalog, domain).into_iter().for_each(|of| row.extend(of));
         if let Some(default) = &domain.default {
-            row.insert("domain_default", text(deparse::default(default, domain.ty)));
+            row.insert("domain_default", text(definitions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
         }
         row
     });
@@ -162,7 +163,8 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Row> {
 pub(super) fn columns(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for table in catalog.tables.values() {
-        for (column, ty) in table.columns.iter().filter_map(|column| Some((column, catalog.types.get(column.domain?)?))) {
+        let columns = table.columns.iter().filter(|column| Type::element_domain(column, catalog).is_none());
+        for (column, ty) in columns.filter_map(|column| Some((column, catalog.types.get(column.domain?)?))) {
             let mut row = named(catalog, ty);
             row.extend(Row::from([
                 ("table_catalog", text(catalog.own_name())),
@@ -174,4 +176,8 @@ pub(super) fn columns(catalog: &Catalog) -> Vec<Row> {
         }
     }
     rows
+}
+
+fn base_of(domain: &DomainDef) -> Type {
+    Type::of_declared(domain.ty, domain.over)
 }

@@ -1,5 +1,4 @@
-//! `aclexplode` and `pg_options_to_table`: arrays of the catalogs as rows. Each column is a function that gives a list, and the lists are
-//! unnested side by side (`syntax/catalog_queries`).
+//! `aclexplode` and `pg_options_to_table`: arrays of the catalogs as rows. Each column is a function that gives a list.
 
 use std::sync::Arc;
 

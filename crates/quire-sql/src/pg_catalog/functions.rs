@@ -5,23 +5,21 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array, ListArray, StringArray, StringBuilder, StructArray};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array, StringArray, StringBuilder};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Field, Fields, Int64Type};
+use arrow::datatypes::{DataType, Field, Int32Type, Int64Type};
 use datafusion::prelude::SessionContext;
-use quire_types::TableId;
+use quire_types::{SqlType, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::names::extension_functions;
+
 use crate::names::materialized_views::query_of;
-use crate::names::user_types;
-use crate::pg_catalog::deparse::moments::{session_home, with_moments_shown};
-use crate::pg_catalog::object_names::with_constants_named;
-use crate::pg_catalog::udf::{Body, argument, flags, list_of, oids, ordinals, register_all, repeat, text_of, truths, wrong_argument};
+
+use crate::pg_catalog::udf::{Body, argument, flags, oids, ordinals, read_as, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{
-    comments, constraints, deparse, indexes, partitions, policies, procs, routines, sizes, triggers, types, updatable, viewdef,
+    comments, constraints, definitions, indexes, partitions, policies, procs, routines, sizes, triggers, types, updatable,
 };
 use crate::postgres::builtin_types;
 use crate::transaction::scope::ScopeCell;
@@ -31,9 +29,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let mut functions: Vec<(&'static str, DataType, Body)> = vec![
         ("format_type", DataType::Utf8, format_type),
         ("pg_get_constraintdef", DataType::Utf8, |cell, args, _| {
-            described(cell, args, |seen, oid, asked| {
-                Some(with_constants_named(seen, constraints::constraint_definition(seen, oid, asked.pretty)?))
-            })
+            described(cell, args, |seen, oid, asked| constraints::constraint_definition(seen, oid, asked.pretty))
         }),
         ("pg_get_indexdef", DataType::Utf8, |cell, args, _| {
             described(cell, args, |seen, oid, asked| indexes::index_definition(seen, oid, asked.number.unwrap_or(0), asked.pretty))
@@ -42,7 +38,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_get_partition_constraintdef", DataType::Utf8, |cell, args, _| {
             described(cell, args, |seen, oid, _| partitions::constraint_definition(seen, oid))
         }),
-        ("pg_partition_root", DataType::Utf8, partitions::root),
+        ("pg_partition_root", DataType::Int64, partitions::root),
         ("quire_partition_ancestors", partitions::of_ids(&DataType::Int64), partitions::ancestors),
         ("quire_partition_tables", partitions::of_ids(&DataType::Int64), partitions::tree_tables),
         ("quire_partition_parents", partitions::of_ids(&DataType::Int64), partitions::tree_parents),
@@ -50,25 +46,21 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("quire_partition_levels", partitions::of_ids(&DataType::Int32), partitions::tree_levels),
         ("pg_get_viewdef", DataType::Utf8, |cell, args, _| described(cell, args, view_definition)),
         ("pg_get_function_result", DataType::Utf8, |cell, args, _| {
-            described_function(cell, args, |seen, oid, _| procs::result(seen.catalog, oid).or_else(|| routines::result(seen, oid)))
+            described(cell, args, |seen, oid, _| procs::result(seen.catalog, oid).or_else(|| routines::result(seen, oid)))
         }),
         ("pg_get_function_arguments", DataType::Utf8, |cell, args, _| {
-            described_function(cell, args, |seen, oid, _| procs::arguments(seen.catalog, oid).or_else(|| routines::arguments(seen, oid)))
+            described(cell, args, |seen, oid, _| procs::arguments(seen.catalog, oid).or_else(|| routines::arguments(seen, oid)))
         }),
         ("pg_get_function_identity_arguments", DataType::Utf8, |cell, args, _| {
-            described_function(cell, args, |seen, oid, _| procs::identity(seen.catalog, oid).or_else(|| routines::identity(seen, oid)))
+            described(cell, args, |seen, oid, _| procs::identity(seen.catalog, oid).or_else(|| routines::identity(seen, oid)))
         }),
         ("pg_get_triggerdef", DataType::Utf8, |cell, args, _| {
             described(cell, args, |seen, oid, asked| triggers::definition(seen, oid, asked.pretty))
         }),
-        ("pg_get_functiondef", DataType::Utf8, |cell, args, _| {
-            described_function(cell, args, |seen, oid, _| routines::definition(seen, oid))
-        }),
-        ("pg_get_function_sqlbody", DataType::Utf8, |cell, args, _| {
-            described_function(cell, args, |seen, oid, _| routines::body(seen, oid))
-        }),
+        ("pg_get_functiondef", DataType::Utf8, |cell, args, _| described(cell, args, |seen, oid, _| routines::definition(seen, oid))),
+        ("pg_get_function_sqlbody", DataType::Utf8, |cell, args, _| described(cell, args, |seen, oid, _| routines::body(seen, oid))),
         ("pg_get_function_arg_default", DataType::Utf8, |cell, args, _| {
-            described_function(cell, args, |seen, oid, asked| routines::argument_default(seen, oid, asked.number.unwrap_or_default()))
+            described(cell, args, |seen, oid, asked| routines::argument_default(seen, oid, asked.number.unwrap_or_default()))
         }),
         ("pg_function_is_visible", DataType::Boolean, function_is_visible),
         ("pg_get_expr", DataType::Utf8, expression),
@@ -102,10 +94,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
             Ok(Arc::new((0..schemas.len()).map(|row| known(row).then_some(false)).collect::<BooleanArray>()))
         }),
         ("row_security_active", DataType::Boolean, policies::is_active),
-        ("quire_role_names", texts(), policies::role_names),
-        ("quire_quoted_role_names", texts(), policies::quoted_role_names),
-        ("quire_ordinals", numbers, |_, args, _| ordinals(argument(args, 0)?, 1)),
-        ("quire_expanded", expanded_type(), |_, args, _| expanded(argument(args, 0)?)),
+        ("quire_ordinals", numbers, |_, args, _| ordinals(argument(args, 0)?)),
     ];
     for name in NOTHING {
         functions.push((name, DataType::Utf8, |_, _, n| Ok(repeat(None, n))));
@@ -117,7 +106,6 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         functions.push((name, DataType::Int64, relation_size));
     }
     register_all(context, cell, functions);
-    crate::pg_catalog::values::register(context);
 }
 
 /// Definitions of things that do not exist here.
@@ -160,113 +148,54 @@ struct Asked {
 
 /// A function from an oid to text. A name may stand for the oid of a relation.
 fn described(cell: &ScopeCell, args: &[ArrayRef], of: fn(&Seen<'_>, i64, Asked) -> Option<String>) -> Result<ArrayRef, SqlError> {
-    described_by(cell, args, oids, of)
-}
-
-/// Likewise of functions, which are given by their names where somebody casts to `regproc`.
-fn described_function(cell: &ScopeCell, args: &[ArrayRef], of: fn(&Seen<'_>, i64, Asked) -> Option<String>) -> Result<ArrayRef, SqlError> {
-    described_by(cell, args, function_oids, of)
-}
-
-fn function_oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlError> {
-    if !is_text(array) {
-        return oids(seen, array);
-    }
-    let oid = |name: &str| match name.parse() {
-        Ok(number) => Ok(Some(number)),
-        Err(_) => routines::oid_named(seen, name),
-    };
-    text_of(array)?.as_string::<i32>().iter().map(|name| name.map_or(Ok(None), oid)).collect()
-}
-
-fn described_by(
-    cell: &ScopeCell,
-    args: &[ArrayRef],
-    oids: fn(&Seen<'_>, &ArrayRef) -> Result<Int64Array, SqlError>,
-    of: fn(&Seen<'_>, i64, Asked) -> Option<String>,
-) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let oids = oids(&seen, argument(args, 0)?)?;
     let number = args.get(1).filter(|a| a.data_type().is_numeric()).map(|a| cast(a, &DataType::Int64)).transpose();
     let number = number.map_err(wrong_argument)?;
     let number = number.as_ref().map(|n| n.as_primitive::<Int64Type>());
     let is_pretty = flags(args, args.len().max(2) - 1)?;
-    let home = session_home(cell);
+
     let text: StringArray = oids
         .iter()
         .enumerate()
         .map(|(row, oid)| {
             let number = number.filter(|n| n.is_valid(row)).map(|n| n.value(row));
-            let text = with_moments_shown(&of(&seen, oid?, Asked { number, pretty: is_pretty(row) })?, &home);
-            Some(user_types::named(seen.catalog, seen.path, extension_functions::with_schemas(seen.catalog, seen.path, text)))
+            of(&seen, oid?, Asked { number, pretty: is_pretty(row) })
         })
         .collect();
     Ok(Arc::new(text))
-}
-
-fn is_text(array: &ArrayRef) -> bool {
-    matches!(array.data_type(), DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
 }
 
 fn view_definition(seen: &Seen<'_>, oid: i64, asked: Asked) -> Option<String> {
     let id = TableId(u32::try_from(oid).ok()?);
     let view = seen.catalog.views.get(&id).or_else(|| query_of(seen.catalog, id))?;
     // A number is the width to wrap at, which asks for the pretty form too.
-    Some(viewdef::definition(seen, view, asked.pretty || asked.number.is_some()))
+    Some(definitions::view(seen, view, asked.pretty || asked.number.is_some(), asked.number))
 }
 
 fn format_type(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
-    let catalog = cell.get().catalog;
-    let number = |position: usize| -> Result<ArrayRef, SqlError> {
-        let array = argument(args, position)?;
-        match array.data_type() {
-            DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8 => {
-                Ok(cast(&text_of(array)?, &DataType::Int64).map_err(wrong_argument)?)
-            }
-            _ => cast(array, &DataType::Int64).map_err(wrong_argument),
-        }
-    };
-    let (oids, modifiers) = (number(0)?, number(1)?);
-    let pairs = oids.as_primitive::<Int64Type>().iter().zip(modifiers.as_primitive::<Int64Type>());
-    let path = cell.settings().lock().search_path();
-    let name = |oid, modifier| types::name_of(&catalog, &path, oid).unwrap_or_else(|| builtin_types::format_type(&catalog, oid, modifier));
+    let (catalog, path) = (cell.get().catalog, cell.settings().lock().search_path());
     // A table has many columns, and they are of few types.
-    let mut names: HashMap<(i64, Option<i64>), String> = HashMap::new();
+    let mut names: HashMap<(i64, Option<i32>), String> = HashMap::new();
     let mut shown = StringBuilder::new();
-    for (oid, modifier) in pairs {
+    let (oids, modifiers) = (read_as(argument(args, 0)?, SqlType::Oid)?, read_as(argument(args, 1)?, SqlType::Int4)?);
+    for (oid, modifier) in oids.as_primitive::<Int64Type>().iter().zip(modifiers.as_primitive::<Int32Type>()) {
         match oid {
-            Some(oid) => shown.append_value(names.entry((oid, modifier)).or_insert_with(|| name(oid, modifier))),
+            Some(oid) => shown
+                .append_value(names.entry((oid, modifier)).or_insert_with(|| builtin_types::format_type(&catalog, &path, oid, modifier))),
             None => shown.append_null(),
         }
     }
     Ok(Arc::new(shown.finish()))
 }
 
-/// `pg_get_expr`: the catalogs keep expressions as text already.
-fn expression(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
-    let Some(texts) = args.first() else { return Ok(repeat(None, rows)) };
-    let path = cell.settings().lock().search_path();
-    let texts = text_of(texts)?;
-    let relations = cast(argument(args, 1)?, &DataType::Int64).map_err(|e| SqlError::internal(e.to_string()))?;
-    let relations = relations.as_primitive::<Int64Type>();
-    let scope = cell.get();
-    let (seen, catalog) = (Seen::of(&scope, &path), &scope.catalog);
-    let (is_pretty, home) = (flags(args, 2)?, session_home(cell));
-    let shown = texts.as_string::<i32>().iter().enumerate().map(|(row, text)| {
-        let text = text?;
-        let is_bound = text == "DEFAULT" || text.starts_with("FOR VALUES ");
-        let table = catalog.tables.get(&TableId(u32::try_from(relations.value(row)).unwrap_or_default())).map(AsRef::as_ref);
-        let text = match is_bound {
-            // The values of a bound have no types in its text.
-            true => table.and_then(|table| partitions::bound_definition(catalog, table, &home)).unwrap_or_else(|| text.to_string()),
-            false if is_pretty(row) => with_moments_shown(&deparse::pretty(text, table), &home),
-            false => with_moments_shown(text, &home),
-        };
-        let text = extension_functions::with_schemas(catalog, &path, with_constants_named(&seen, text));
-        Some(user_types::named(catalog, &path, text))
-    });
+/// `pg_get_expr`
+fn expression(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
+    let (scope, path) = (cell.get(), cell.settings().lock().search_path());
+    let (seen, is_pretty) = (Seen::of(cell, &scope, &path), flags(args, 2)?);
+    let shown = args[0].as_string_view().iter().enumerate().map(|(row, node)| definitions::expression(&seen, node?, is_pretty(row)));
     Ok(Arc::new(shown.collect::<StringArray>()))
 }
 
@@ -279,7 +208,7 @@ fn encoding(_: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlE
 /// What is built in always is.
 fn function_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let oids = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
     let is_visible = |oid: Option<i64>| oid.map(|oid| routines::is_visible(&seen, oid).unwrap_or(true));
     Ok(Arc::new(oids.as_primitive::<Int64Type>().iter().map(is_visible).collect::<BooleanArray>()))
@@ -287,24 +216,24 @@ fn function_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
 
 fn table_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let oids = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
     Ok(Arc::new(oids.as_primitive::<Int64Type>().iter().map(|oid| seen.is_visible(oid?)).collect::<BooleanArray>()))
 }
 
 fn relation_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
-    let oids = oids(&Seen::of(&scope, &[]), argument(args, 0)?)?;
+    let oids = oids(&Seen::of(cell, &scope, &[]), argument(args, 0)?)?;
     let with_triggers = flags(args, 1)?;
     let events = |(row, oid): (usize, Option<i64>)| {
-        Some(u32::try_from(oid?).map_or(0, |id| updatable::relation_events(TableId(id), with_triggers(row), &scope.catalog)))
+        Some(u32::try_from(oid?).map_or(0, |id| updatable::relation_events(TableId(id), with_triggers(row), cell)))
     };
     Ok(Arc::new(oids.iter().enumerate().map(events).collect::<Int32Array>()))
 }
 
 fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
-    let oids = oids(&Seen::of(&scope, &[]), argument(args, 0)?)?;
+    let oids = oids(&Seen::of(cell, &scope, &[]), argument(args, 0)?)?;
     let numbers = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
     let numbers = numbers.as_primitive::<Int64Type>();
     let with_triggers = flags(args, 2)?;
@@ -315,8 +244,8 @@ fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
         let Some(column) = usize::try_from(number - 1).ok() else { return Some(false) };
         let triggers = with_triggers(row);
         Some(match scope.catalog.views.get(&id) {
-            Some(view) => updatable::is_updatable_column(view, column, triggers, &scope.catalog),
-            None => updatable::relation_events(id, triggers, &scope.catalog) != 0,
+            Some(view) => updatable::is_updatable_column(view, column, triggers, cell),
+            None => updatable::relation_events(id, triggers, cell) != 0,
         })
     };
     Ok(Arc::new(oids.iter().enumerate().map(takes).collect::<BooleanArray>()))
@@ -325,37 +254,7 @@ fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
 fn relation_size(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let seen = Seen::of(&scope, &path);
+    let seen = Seen::of(cell, &scope, &path);
     let bytes = oids(&seen, argument(args, 0)?)?.iter().map(|oid| sizes::relation_bytes(&seen, oid?)).collect::<Int64Array>();
     Ok(Arc::new(bytes))
-}
-
-/// The type of a list of texts.
-fn texts() -> DataType {
-    DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true)))
-}
-
-fn expanded_fields() -> Fields {
-    Fields::from(vec![Field::new("x", DataType::Int64, true), Field::new("n", DataType::Int32, true)])
-}
-
-fn expanded_type() -> DataType {
-    DataType::List(Arc::new(Field::new_list_field(DataType::Struct(expanded_fields()), true)))
-}
-
-/// `information_schema._pg_expandarray`: each item with its number.
-fn expanded(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
-    let wide = cast(array, &DataType::List(Arc::new(Field::new_list_field(DataType::Int64, true)))).map_err(wrong_argument)?;
-    let numbered = ordinals(&wide, 1)?;
-    let (items, numbers) = (list_of(&wide)?, list_of(&numbered)?);
-    let kept: Vec<ArrayRef> = (0..items.len()).filter(|row| items.is_valid(*row)).map(|row| items.value(row)).collect();
-    let kept: Vec<&dyn Array> = kept.iter().map(AsRef::as_ref).collect();
-    let values = match kept.is_empty() {
-        true => arrow::array::new_empty_array(&DataType::Int64),
-        false => arrow::compute::concat(&kept).map_err(wrong_argument)?,
-    };
-    let pairs = StructArray::try_new(expanded_fields(), vec![values, numbers.values().clone()], None).map_err(wrong_argument)?;
-    let DataType::List(field) = expanded_type() else { return Err(SqlError::internal("a list type is no list")) };
-    let made = ListArray::try_new(field, numbers.offsets().clone(), Arc::new(pairs), None);
-    made.map(|list| Arc::new(list) as ArrayRef).map_err(wrong_argument)
 }

@@ -1,20 +1,23 @@
 //! Indexes: `pg_index`, and how they are written. There are those that PRIMARY KEY and UNIQUE make, and those of CREATE INDEX, which are no
 //! constraints.
 
-use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::Expr;
+use quire_binder::Clause;
+use quire_binder::deparse::looks_like_call;
+use quire_binder::stored::Site;
 use quire_functions::quoted;
 use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 
+use crate::lower::environment::SessionEnvironment;
 use crate::names::function_calls::placed;
 use crate::pg_catalog::constraints::{attribute_number, column_list};
+use crate::pg_catalog::definitions::{self, Node};
+use crate::pg_catalog::extensions;
 use crate::pg_catalog::row_cache::Place;
-use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
+use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, truth};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{deparse, extensions};
 use crate::postgres::oids::index_oid;
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
-use crate::syntax::expressions::parse_sql_expression;
+use crate::transaction::scope::ScopeCell;
 use crate::values;
 
 /// The collation `default`.
@@ -95,8 +98,11 @@ pub(super) fn indexes(catalog: &Catalog) -> Vec<Row> {
                 ("indclass", oids(keys.iter().map(|key| class_oid(table, method, key)))),
                 ("indoption", numbers(keys.iter().map(option))),
             ]);
-            for (name, value) in form.map(|form| texts(table, form)).unwrap_or_default() {
-                row.insert(name, value);
+            if keys.iter().any(|key| number(key) == 0) {
+                row.insert("indexprs", Node::IndexKeys.of(table.id.0, ordinal as usize));
+            }
+            if form.is_some_and(|form| form.predicate.is_some()) {
+                row.insert("indpred", Node::Condition.of(table.id.0, ordinal as usize));
             }
             rows.push(row);
         }
@@ -104,57 +110,28 @@ pub(super) fn indexes(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// Expressions and predicate, as `pg_get_expr` gives them back.
-fn texts(table: &TableDef, form: &IndexForm) -> Vec<(&'static str, ScalarValue)> {
-    let expressions: Vec<String> = form.keys.iter().filter_map(|key| expression(table, key, false)).collect();
-    let expressions = (!expressions.is_empty()).then(|| ("indexprs", text(expressions.join(", "))));
-    let predicate = form.predicate.as_ref().map(|sql| ("indpred", text(deparse::check(table, sql, false))));
-    expressions.into_iter().chain(predicate).collect()
-}
-
-fn expression(table: &TableDef, key: &IndexKey, pretty: bool) -> Option<String> {
-    match &key.part {
-        KeyPart::Column(_) => None,
-        KeyPart::Expression { sql, .. } => Some(deparse::check(table, sql, pretty)),
-    }
-}
-
 /// A key as CREATE INDEX has it, without what is said of its order.
-fn shown_key(table: &TableDef, key: &IndexKey, pretty: bool) -> String {
+fn shown_key(cell: &ScopeCell, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
     let KeyPart::Expression { sql, .. } = &key.part else {
         let KeyPart::Column(id) = &key.part else { return String::new() };
         return column_list(table, &[*id]);
     };
-    let shown = deparse::check(table, sql, pretty);
-    // A call stands by itself.
-    let is_call = parse_sql_expression(sql).is_ok_and(|expr| is_call(&expr));
+    let env = SessionEnvironment::new(cell);
+    let shown = Site::Table(table, Clause::IndexExpression)
+        .read(&env, sql)
+        .and_then(|key| Ok((key.shown(&env, pretty)?, looks_like_call(&key.expr))));
+    let (shown, is_call) = shown.unwrap_or_else(|_| (sql.clone(), false));
     if is_call { shown } else { format!("({shown})") }
 }
 
-/// What Postgres writes like a call (`looks_like_function`).
-pub(crate) fn is_call(expr: &Expr) -> bool {
-    match expr {
-        Expr::Nested(inner) => is_call(inner),
-        Expr::Function(_)
-        | Expr::Extract { .. }
-        | Expr::Substring { .. }
-        | Expr::Trim { .. }
-        | Expr::Position { .. }
-        | Expr::Overlay { .. }
-        | Expr::Ceil { .. }
-        | Expr::Floor { .. } => true,
-        _ => false,
-    }
-}
-
 /// The keys of an index, each as it is written.
-pub(crate) fn shown_keys(table: &TableDef, form: &IndexForm, pretty: bool) -> Vec<String> {
-    form.keys.iter().map(|key| shown_key(table, key, pretty)).collect()
+pub(crate) fn shown_keys(cell: &ScopeCell, table: &TableDef, form: &IndexForm, pretty: bool) -> Vec<String> {
+    form.keys.iter().map(|key| shown_key(cell, table, key, pretty)).collect()
 }
 
 /// With its collation, operator class and order.
 fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
-    let mut shown = shown_key(table, key, pretty);
+    let mut shown = shown_key(seen.cell, table, key, pretty);
     if let Some(collation) = &key.collation {
         shown += &format!(" COLLATE {}", quoted(collation));
     }
@@ -186,7 +163,7 @@ pub(super) fn index_definition(seen: &Seen<'_>, oid: i64, column: i64, pretty: b
     let included = kind.index_form().map(|form| form.included.clone()).unwrap_or_default();
     let Some(place) = usize::try_from(column - 1).ok() else { return Some(String::new()) };
     Some(match (keys.get(place), place.checked_sub(keys.len()).and_then(|place| included.get(place))) {
-        (Some(key), _) => shown_key(table, key, pretty),
+        (Some(key), _) => shown_key(seen.cell, table, key, pretty),
         (None, Some(id)) => column_list(table, &[*id]),
         (None, None) => String::new(),
     })
@@ -202,7 +179,7 @@ pub(super) fn definition_of_index(seen: &Seen<'_>, table: &TableDef, ordinal: us
     let unique = if index.kind.is_unique() { "UNIQUE " } else { "" };
     let method = method_name(method(&index.kind));
     let keys: Vec<String> = keys(&index.kind).iter().map(|key| whole_key(seen, table, key, pretty)).collect();
-    let rest = index.kind.index_form().map(|form| rest_of(table, form, pretty)).unwrap_or_default();
+    let rest = index.kind.index_form().map(|form| rest_of(seen, table, form, pretty)).unwrap_or_default();
     let only = if table.is_partitioned() { "ONLY " } else { "" };
     format!("CREATE {unique}INDEX {} ON {only}{on} USING {method} ({}){rest}", quoted(&index.name), keys.join(", "))
 }
@@ -212,11 +189,12 @@ pub(super) fn included(table: &TableDef, form: &IndexForm) -> String {
     if form.included.is_empty() { String::new() } else { format!(" INCLUDE ({})", column_list(table, &form.included)) }
 }
 
-fn rest_of(table: &TableDef, form: &IndexForm, pretty: bool) -> String {
+fn rest_of(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
     let included = included(table, form);
     let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
     let options = options(form);
-    let predicate = form.predicate.as_ref().map(|sql| format!(" WHERE {}", deparse::check(table, sql, pretty))).unwrap_or_default();
+    let predicate =
+        form.predicate.as_ref().map(|sql| format!(" WHERE {}", definitions::condition(seen.cell, table, sql, pretty))).unwrap_or_default();
     format!("{included}{nulls}{options}{predicate}")
 }
 
@@ -233,6 +211,10 @@ pub(super) fn exclusion(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pre
         form.keys.iter().zip(&form.excluded).map(|(key, operator)| format!("{} WITH {operator}", whole_key(seen, table, key, pretty)));
     let keys: Vec<String> = keys.collect();
     let included = included(table, form);
-    let predicate = form.predicate.as_ref().map(|sql| format!(" WHERE ({})", deparse::check(table, sql, pretty))).unwrap_or_default();
+    let predicate = form
+        .predicate
+        .as_ref()
+        .map(|sql| format!(" WHERE ({})", definitions::condition(seen.cell, table, sql, pretty)))
+        .unwrap_or_default();
     format!("EXCLUDE USING {} ({}){included}{}{predicate}", method_name(form.method), keys.join(", "), options(form))
 }

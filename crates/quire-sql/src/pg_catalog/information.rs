@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quire_binder::Type;
+use quire_binder::updatable::has_instead;
 use quire_types::{
     Catalog, ColumnDef, ConstraintKind, Deferrable, Generated, PolicyCommand, ReferentialAction, RightsTarget, RoleId, SchemaId, SqlType,
     TableDef, ViewCheck, ViewDef,
@@ -9,11 +11,11 @@ use quire_types::{
 
 use crate::base::builtin::{COLLATIONS, SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
-use crate::names::updatable_views::has_instead;
+use crate::pg_catalog::definitions;
 use crate::pg_catalog::rows::{Row, count, int, text};
 use crate::pg_catalog::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{access, deparse, domains, information_usage, routines, sequences, triggers, types, viewdef};
+use crate::pg_catalog::{access, domains, information_usage, routines, sequences, triggers, types};
 use crate::postgres::oids::schema_name;
 use crate::values;
 
@@ -29,7 +31,7 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
         "parameters" => routines::parameters(seen),
         "information_schema_catalog_name" => vec![Row::from([("catalog_name", text(catalog.own_name()))])],
         "schemata" => schemata(catalog),
-        "tables" => tables(catalog),
+        "tables" => tables(seen),
         "columns" | "column_udt_usage" => columns(seen),
         "element_types" => information_usage::element_types(catalog),
         "attributes" => information_usage::attributes(catalog),
@@ -48,12 +50,12 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
         "table_constraints" => constraints(catalog),
         "key_column_usage" => key_columns(catalog),
         "referential_constraints" => references(catalog),
-        "constraint_column_usage" => used_columns(catalog),
+        "constraint_column_usage" => used_columns(seen),
         "constraint_table_usage" => used_tables(catalog),
-        "check_constraints" => checks(catalog),
+        "check_constraints" => checks(seen),
         "table_privileges" | "role_table_grants" => access::privileges(catalog, false),
         "column_privileges" | "role_column_grants" => access::privileges(catalog, true),
-        "domains" | "domain_udt_usage" => domains::domains(catalog, |ty| of_type(catalog, ty)),
+        "domains" | "domain_udt_usage" => domains::domains(seen, |ty| of_type(catalog, ty)),
         "domain_constraints" => domains::constraints(catalog),
         "column_domain_usage" => domains::columns(catalog),
         "enabled_roles" | "applicable_roles" => access::enabled_roles(catalog, role),
@@ -92,10 +94,11 @@ pub(super) fn relation(catalog: &Catalog, schema: SchemaId, name: &str) -> Row {
     ])
 }
 
-fn tables(catalog: &Catalog) -> Vec<Row> {
+fn tables(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let kind = |schema: SchemaId| if schema == TEMP_SCHEMA { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     let tables = plain_tables(catalog).map(|t| (t.schema, t.name.as_str(), kind(t.schema), "YES"));
-    let inserts = |view: &Arc<ViewDef>| yes_or_no(view_events(view, false, catalog) & INSERT != 0);
+    let inserts = |view: &Arc<ViewDef>| yes_or_no(view_events(view, false, seen.cell) & INSERT != 0);
     let views = plain_views(catalog).map(|v| (v.schema, v.name.as_str(), "VIEW", inserts(v)));
     let rows = tables.chain(views).map(|(schema, name, kind, insertable)| {
         let mut row = relation(catalog, schema, name);
@@ -112,14 +115,9 @@ fn columns(seen: &Seen<'_>) -> Vec<Row> {
     let mut rows = vec![];
     for table in plain_tables(catalog) {
         for (i, c) in table.columns.iter().enumerate() {
-            let mut row = column(catalog, relation(catalog, table.schema, &table.name), i + 1, &c.name, c.ty, c.nullable);
-            types::of_column(catalog, c.ty).into_iter().for_each(|ty| row.extend(ty));
-            domains::of_column(catalog, c).into_iter().for_each(|domain| row.extend(domain));
-            if let Some(digits) = c.digits {
-                row.insert("datetime_precision", int(digits));
-            }
-            if let Some(default) = c.default.as_ref().filter(|_| !domains::gives_default(catalog, c)) {
-                row.insert("column_default", text(sequences::default(seen, default, c.ty)));
+            let mut row = typed_column(catalog, relation(catalog, table.schema, &table.name), i + 1, c);
+            if let Some(shown) = definitions::default(seen.cell, table, c, false).filter(|_| !domains::gives_default(catalog, c)) {
+                row.insert(if c.generated.is_some() { "generation_expression" } else { "column_default" }, text(shown));
             }
             if let Some(Generated::Identity { sequence, always }) = &c.generated {
                 row.insert("is_identity", text("YES"));
@@ -128,18 +126,16 @@ fn columns(seen: &Seen<'_>) -> Vec<Row> {
                     row.extend(sequences::identity(sequence));
                 }
             }
-            if let Some(Generated::Stored(sql)) = &c.generated {
+            if let Some(Generated::Stored(_)) = &c.generated {
                 row.insert("is_generated", text("ALWAYS"));
-                row.insert("generation_expression", text(deparse::check(table, sql, false)));
             }
             rows.push(row);
         }
     }
     for view in plain_views(catalog) {
-        for (i, (name, ty)) in view.columns.iter().enumerate() {
-            let mut row = column(catalog, relation(catalog, view.schema, &view.name), i + 1, name, *ty, true);
-            types::of_column(catalog, *ty).into_iter().for_each(|ty| row.extend(ty));
-            row.insert("is_updatable", text(yes_or_no(is_updatable_column(view, i, false, catalog))));
+        for (i, c) in definitions::view_columns(seen, view).iter().enumerate() {
+            let mut row = typed_column(catalog, relation(catalog, view.schema, &view.name), i + 1, c);
+            row.insert("is_updatable", text(yes_or_no(is_updatable_column(view, i, false, seen.cell))));
             rows.push(row);
         }
     }
@@ -222,14 +218,14 @@ fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlTyp
 fn views(seen: &Seen<'_>) -> Vec<Row> {
     let rows = plain_views(seen.catalog).map(|view| {
         let mut row = relation(seen.catalog, view.schema, &view.name);
-        row.insert("view_definition", text(viewdef::definition(seen, view, false)));
+        row.insert("view_definition", text(definitions::view(seen, view, false, None)));
         let check = match view.options.check {
             None => "NONE",
             Some(ViewCheck::Local) => "LOCAL",
             Some(ViewCheck::Cascaded) => "CASCADED",
         };
         row.insert("check_option", text(check));
-        let events = view_events(view, false, seen.catalog);
+        let events = view_events(view, false, seen.cell);
         row.insert("is_updatable", text(yes_or_no(events & CHANGES == CHANGES)));
         row.insert("is_insertable_into", text(yes_or_no(events & INSERT != 0)));
         for (column, command) in [
@@ -375,14 +371,15 @@ fn rule(action: ReferentialAction) -> &'static str {
 }
 
 /// Columns that constraints speak of: of a foreign key those that it refers to.
-fn used_columns(catalog: &Catalog) -> Vec<Row> {
+fn used_columns(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
         for constraint in &table.constraints {
             let (owner, columns) = match &constraint.kind {
                 ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) => (Some(table), columns.clone()),
                 ConstraintKind::Index { columns, .. } if is_unique_constraint(&constraint.kind) => (Some(table), columns.clone()),
-                ConstraintKind::Check(sql) => (Some(table), crate::syntax::mentioned_columns::check_columns(table, sql)),
+                ConstraintKind::Check(sql) => (Some(table), definitions::check_columns(seen.cell, table, sql)),
                 ConstraintKind::ForeignKey { references, referenced, .. } => (catalog.tables.get(references), referenced.clone()),
                 ConstraintKind::Index { .. } => continue,
             };
@@ -417,13 +414,14 @@ fn used_tables(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-fn checks(catalog: &Catalog) -> Vec<Row> {
+fn checks(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
         for constraint in &table.constraints {
             let ConstraintKind::Check(sql) = &constraint.kind else { continue };
             let mut row = constraint_name(catalog, table, &constraint.name);
-            row.insert("check_clause", text(format!("({})", deparse::check(table, sql, false))));
+            row.insert("check_clause", text(format!("({})", definitions::condition(seen.cell, table, sql, false))));
             rows.push(row);
         }
         for (name, column) in not_null_checks(table) {
@@ -433,4 +431,15 @@ fn checks(catalog: &Catalog) -> Vec<Row> {
         }
     }
     rows
+}
+
+/// A row of `columns` with all that the column's type says.
+fn typed_column(catalog: &Catalog, relation: Row, number: usize, def: &ColumnDef) -> Row {
+    let (mut row, ty) = (column(catalog, relation, number, &def.name, def.ty, def.nullable), Type::of_column(def, catalog));
+    types::of_column(catalog, def.ty).into_iter().chain(domains::of_column(catalog, def)).for_each(|more| row.extend(more));
+    ty.second_digits().into_iter().for_each(|digits| row.insert("datetime_precision", int(digits)));
+    if ty.interval_fields().is_some() {
+        row.insert("interval_type", text(ty.full_name(catalog, &[]).trim_start_matches("interval ").to_uppercase()));
+    }
+    row
 }

@@ -23,7 +23,6 @@ use crate::base::as_of::SNAPSHOT_LOCKS;
 use crate::base::errors::client_error;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::server::moment;
-use crate::pg_catalog::udf::list_of;
 use crate::postgres::oids::database_oid;
 use crate::transaction::scope::ScopeCell;
 
@@ -204,7 +203,7 @@ impl ScalarUDFImpl for Blocking {
 
 /// For each row, whether one of its pids is in its array.
 fn is_any_among<'a>(pids: impl Iterator<Item = Option<&'a [i32]>>, arrays: &ArrayRef) -> Result<BooleanArray> {
-    let arrays = list_of(arrays).map_err(sql_error)?;
+    let arrays = arrays.as_list::<i32>();
     let mut answers = vec![];
     for (row, pids) in pids.enumerate() {
         let Some(pids) = pids.filter(|_| arrays.is_valid(row)) else {

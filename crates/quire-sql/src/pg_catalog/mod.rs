@@ -13,7 +13,7 @@ mod cluster_views;
 mod comments;
 mod connection;
 pub(crate) mod constraints;
-pub(crate) mod deparse;
+pub(crate) mod definitions;
 mod dependencies;
 mod domains;
 mod exploded;
@@ -48,8 +48,6 @@ mod types;
 pub(crate) mod udf;
 mod updatable;
 mod usage;
-pub(crate) mod values;
-mod viewdef;
 mod visible_catalog;
 
 use std::collections::HashMap;
@@ -64,11 +62,13 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_client::StorageClient;
+use quire_functions::functions::sql_error;
 use quire_types::PUBLIC;
 
-use crate::names::extension_types;
+use crate::SqlError;
+
 use crate::names::required_rights::secrets_refusal;
-use crate::names::user_types;
+
 use crate::pg_catalog::rows::Row;
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::planner::catalog_provider::Database;
@@ -77,7 +77,7 @@ use crate::postgres::fixed_rows;
 use crate::postgres::relations::{self, Relation};
 use crate::transaction::scope::ScopeCell;
 
-/// Puts the session's `pg_catalog` in the place of the library's, and `information_schema` beside it.
+/// Gives a session its `pg_catalog`, its `information_schema` and the functions that ask the session.
 pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context: &SessionContext, client: &StorageClient) -> Result<()> {
     for schema in ["pg_catalog", "information_schema"] {
         database.register_schema(schema, Arc::new(SystemSchema { schema, cell: cell.clone(), client: client.clone() }))?;
@@ -146,27 +146,24 @@ impl SystemSchema {
             if is_own_view {
                 scope.catalog = Arc::new(access::visible_to(role, &scope.catalog));
             }
-            let seen = Seen::of(&scope, &path);
+            let seen = Seen::of(&self.cell, &scope, &path);
             let make = || {
-                let mut rows = self.rows(&seen, name);
-                // Who asks `pg_get_expr` for a text gets its types by their names of then.
-                let names_users = !seen.catalog.types.0.is_empty()
-                    || !seen.catalog.functions.0.is_empty()
-                    || extension_types::all(seen.catalog).next().is_some();
-                if names_users && name != "pg_attrdef" {
-                    rows.iter_mut().for_each(|row| row.change_texts(|text| user_types::named(seen.catalog, &path, text)));
-                }
+                let rows = self.rows(&seen, name);
+                // A cancelled statement leaves definitions unprinted, and such rows must not be cached.
+                quire_kit::cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
                 rows::batch(relation, &schema, &rows)
             };
+            let settings = self.cell.settings().lock().in_force().clone();
+            let display = (path.to_vec(), settings.planning.time_zone.to_string(), settings.planning.style);
             let of_users = match name {
                 // These say more than definitions do.
                 "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
                 _ if name.starts_with("pg_stat") || name == "pg_timezone_names" => make()?,
                 _ if is_own_view => make()?,
-                "pg_class" => classes::with_sizes(&seen.known.rows(relation, &path, make)?, &seen)?,
-                _ => seen.known.rows(relation, &path, make)?,
+                "pg_class" => classes::with_sizes(&seen.known.rows(relation, display, make)?, &seen)?,
+                _ => seen.known.rows(relation, display, make)?,
             };
-            batches.push(deparse::moments::in_rows(name, of_users, &self.cell)?);
+            batches.push(of_users);
             Ok(Some(Arc::new(MemTable::try_new(schema, vec![batches])?)))
         }
         .boxed()
@@ -199,19 +196,19 @@ impl SystemSchema {
         }
         match name {
             "pg_class" => classes::classes(seen),
-            "pg_attribute" => classes::attributes(seen.catalog),
+            "pg_attribute" => classes::attributes(seen),
             "pg_attrdef" => classes::defaults(seen),
-            "pg_type" => classes::row_types(seen.catalog).into_iter().chain(types::rows(seen.catalog)).collect(),
+            "pg_type" => classes::row_types(seen.catalog).into_iter().chain(types::rows(seen)).collect(),
             "pg_range" => ranges::rows(seen.catalog),
             "pg_enum" => types::labels(seen.catalog),
             "pg_trigger" => triggers::rows(seen.catalog),
             "pg_proc" => routines::rows(seen.catalog),
             "pg_aggregate" => routines::aggregates(seen),
             "pg_namespace" => classes::namespaces(seen.catalog),
-            "pg_depend" => dependencies::rows(seen.catalog),
+            "pg_depend" => dependencies::rows(seen),
             "pg_rewrite" => dependencies::rules(seen.catalog),
             "pg_index" => indexes::indexes(seen.catalog),
-            "pg_constraint" => constraints::constraints(seen.catalog).into_iter().chain(domains::checks(seen.catalog)).collect(),
+            "pg_constraint" => constraints::constraints(seen).into_iter().chain(domains::checks(seen.catalog)).collect(),
             "pg_description" => comments::descriptions(seen.catalog),
             "pg_shdescription" => comments::shared(seen.catalog),
             "pg_extension" => extensions::rows(seen.catalog),

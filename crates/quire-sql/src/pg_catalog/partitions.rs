@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, BooleanBuilder, Int32Builder, Int64Builder, ListBuilder, StringArray};
+use arrow::array::{ArrayRef, AsArray, BooleanBuilder, Int32Builder, Int64Array, Int64Builder, ListBuilder};
 use arrow::datatypes::{DataType, Int64Type};
+use datafusion::common::ScalarValue;
 use quire_types::{
     Catalog, Datum, IndexForm, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef, TableId,
 };
 
 use crate::names::inherited::constraints_below;
 use crate::pg_catalog::constraints::attribute_number;
+use crate::pg_catalog::definitions::Node;
 use crate::pg_catalog::indexes;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text};
 use crate::pg_catalog::udf::{argument, oids as named_oids};
@@ -17,7 +19,7 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
 use crate::table::partitions::{array_of, part_type};
 use crate::transaction::scope::ScopeCell;
-use crate::values::Home;
+use crate::values::TimeContext;
 use crate::{SqlError, values};
 
 /// `pg_inherits`: of tables, and of their partitions' indexes.
@@ -59,6 +61,14 @@ pub(super) fn partitioned(catalog: &Catalog) -> Vec<Row> {
             ("partdefid", oid(default.map_or(0, |child| child.id.0))),
             ("partattrs", numbers(key.parts.iter().map(|part| number(&part.part)))),
             ("partclass", oids(key.parts.iter().map(|part| indexes::class_oid(table, key_method(key.strategy), part)))),
+            (
+                "partexprs",
+                if key.parts.iter().any(|part| number(&part.part) == 0) {
+                    Node::PartitionKeys.of(table.id.0, 0)
+                } else {
+                    ScalarValue::Utf8(None)
+                },
+            ),
             ("partcollation", oids(key.parts.iter().map(|part| indexes::collation(table, part)))),
         ]))
     };
@@ -70,8 +80,8 @@ fn key_method(strategy: PartitionStrategy) -> i64 {
     crate::postgres::operator_classes::method_oid(method)
 }
 
-fn key_texts(table: &TableDef, key: &PartitionKey, pretty: bool) -> Vec<String> {
-    indexes::shown_keys(table, &IndexForm { keys: key.parts.clone(), ..IndexForm::over(&[]) }, pretty)
+fn key_texts(cell: &ScopeCell, table: &TableDef, key: &PartitionKey) -> Vec<String> {
+    indexes::shown_keys(cell, table, &IndexForm { keys: key.parts.clone(), ..IndexForm::over(&[]) }, false)
 }
 
 /// `pg_get_partkeydef`
@@ -83,14 +93,15 @@ pub(super) fn key_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
         PartitionStrategy::List => "LIST",
         PartitionStrategy::Hash => "HASH",
     };
-    Some(format!("{strategy} ({})", key_texts(table, key, false).join(", ")))
+    Some(format!("{strategy} ({})", key_texts(seen.cell, table, key).join(", ")))
 }
 
 /// A value as `pg_get_expr` writes it in a bound: numbers stand as they are, where they are read back as what they were.
-fn constant(ty: SqlType, datum: &Datum, home: &Home<'_>) -> String {
+fn constant(ty: SqlType, datum: &Datum, home: &TimeContext<'_>) -> String {
     let Ok(array) = array_of(ty, Some(datum)) else { return "NULL".to_string() };
     let shown = values::shown_text(&array, 0, ty, home);
     let is_plain = match ty {
+        SqlType::Numeric { .. } | SqlType::Exact(_) if !shown.contains('.') => false,
         SqlType::Int4 | SqlType::Numeric { .. } | SqlType::Exact(_) => shown.starts_with(|digit: char| digit.is_ascii_digit()),
         SqlType::Bool => return if shown == "t" { "true".into() } else { "false".into() },
         _ => false,
@@ -103,7 +114,7 @@ fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
 }
 
 /// The lower or upper bound of a range partition of `parent`, without its parentheses.
-pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], home: &Home<'_>) -> String {
+pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], home: &TimeContext<'_>) -> String {
     let shown = ends.iter().zip(key_types(parent)).map(|(end, ty)| match end {
         RangeEnd::Min => "MINVALUE".to_string(),
         RangeEnd::Max => "MAXVALUE".to_string(),
@@ -113,9 +124,9 @@ pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], home: &Home<'_>) 
 }
 
 /// `relpartbound`, as `pg_get_expr` shows it.
-pub(super) fn bound_definition(catalog: &Catalog, table: &TableDef, home: &Home<'_>) -> Option<String> {
+pub(super) fn bound_definition(seen: &Seen<'_>, table: &TableDef) -> Option<String> {
     let bound = table.inheritance.bound.as_ref()?;
-    let parent = catalog.parents(table).next()?;
+    let (parent, home) = (seen.catalog.parents(table).next()?, &session_home(seen.cell));
     let ends = |ends: &[RangeEnd]| range_ends(parent, ends, home);
     Some(match bound {
         PartitionBound::Default => "DEFAULT".to_string(),
@@ -135,7 +146,7 @@ pub(super) fn constraint_definition(seen: &Seen<'_>, oid: i64) -> Option<String>
     let mut conditions = vec![];
     let mut child = table;
     while let Some(parent) = seen.catalog.parents(child).next().filter(|_| child.is_partition()) {
-        conditions.splice(0..0, conditions_of(parent, child)?);
+        conditions.splice(0..0, conditions_of(seen.cell, parent, child)?);
         child = parent;
     }
     match conditions.as_slice() {
@@ -146,12 +157,12 @@ pub(super) fn constraint_definition(seen: &Seen<'_>, oid: i64) -> Option<String>
 }
 
 /// The conditions of one bound; `None` of one that says what others leave.
-fn conditions_of(parent: &TableDef, child: &TableDef) -> Option<Vec<String>> {
+fn conditions_of(cell: &ScopeCell, parent: &TableDef, child: &TableDef) -> Option<Vec<String>> {
     let key = parent.inheritance.key.as_ref()?;
-    let names = key_texts(parent, key, false);
+    let names = key_texts(cell, parent, key);
     let types: Vec<SqlType> = key.parts.iter().map(|part| part_type(parent, &part.part)).collect();
     let typed = |part: usize, datum: &Datum| {
-        let shown = constant(types[part], datum, &Home::unknown());
+        let shown = constant(types[part], datum, &session_home(cell));
         if shown.starts_with('\'') { format!("{shown}::{}", types[part].name()) } else { shown }
     };
     Some(match child.inheritance.bound.as_ref()? {
@@ -234,7 +245,7 @@ pub(super) fn of_ids(items: &DataType) -> DataType {
 
 fn asked(cell: &ScopeCell, args: &[ArrayRef]) -> Result<(Arc<Catalog>, Vec<Option<i64>>), SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let found = named_oids(&Seen::of(&scope, &path), argument(args, 0)?)?;
+    let found = named_oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
     Ok((scope.catalog.clone(), found.iter().collect()))
 }
 
@@ -262,9 +273,7 @@ pub(super) fn root(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<A
         let ids = list.as_primitive::<Int64Type>();
         (!ids.is_empty()).then(|| ids.value(ids.len() - 1))
     });
-    let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(&scope, &path);
-    Ok(Arc::new(last.map(|oid| oid.map(|oid| seen.class_name(oid))).collect::<StringArray>()))
+    Ok(Arc::new(last.collect::<Int64Array>()))
 }
 
 /// The columns of `pg_partition_tree`, each as an array.
@@ -307,4 +316,10 @@ pub(super) fn tree_levels(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Resu
         lists.append(true);
     }
     Ok(Arc::new(lists.finish()))
+}
+
+/// The time zone and the style in which a session shows bounds.
+fn session_home(cell: &ScopeCell) -> TimeContext<'static> {
+    let set = cell.settings().lock().in_force().clone();
+    TimeContext::new(set.planning.time_zone.to_string(), 0).styled(set.planning.style)
 }

@@ -35,7 +35,7 @@ fn read(batch: &RecordBatch) -> Option<HashMap<i64, Function>> {
     let oid = batch.column_by_name("oid")?.as_primitive_opt::<Int64Type>()?;
     let returns = batch.column_by_name("prorettype")?.as_primitive_opt::<Int64Type>()?;
     let returns_set = batch.column_by_name("proretset")?.as_boolean_opt()?;
-    let kind = batch.column_by_name("prokind")?.as_string_opt::<i32>()?;
+    let kind = batch.column_by_name("prokind")?.as_string_view_opt()?;
     let nargs = batch.column_by_name("pronargs")?.as_primitive_opt::<Int16Type>()?;
     let [inputs, all] = ["proargtypes", "proallargtypes"].map(|n| batch.column_by_name(n));
     let [modes, names] = ["proargmodes", "proargnames"].map(|n| batch.column_by_name(n));
@@ -64,7 +64,7 @@ fn oids_at(column: &ArrayRef, row: usize) -> Option<Vec<i64>> {
 
 fn words_at(column: &ArrayRef, row: usize) -> Vec<String> {
     let list = column.as_list_opt::<i32>().filter(|l| l.is_valid(row)).map(|l| l.value(row));
-    let words = list.as_ref().and_then(|l| l.as_string_opt::<i32>());
+    let words = list.as_ref().and_then(|l| l.as_string_view_opt());
     words.map(|w| w.iter().map(|w| w.unwrap_or_default().to_string()).collect()).unwrap_or_default()
 }
 
@@ -77,7 +77,7 @@ fn shown(catalog: &Catalog, arguments: &[&Argument], with_modes: bool) -> String
             _ => "",
         };
         let name = if argument.name.is_empty() { String::new() } else { format!("{} ", quoted(&argument.name)) };
-        format!("{mode}{name}{}", format_type(catalog, argument.ty, None))
+        format!("{mode}{name}{}", format_type(catalog, &[], argument.ty, None))
     });
     arguments.collect::<Vec<_>>().join(", ")
 }
@@ -90,7 +90,7 @@ pub(super) fn result(catalog: &Catalog, oid: i64) -> Option<String> {
         return Some(format!("TABLE({})", shown(catalog, &columns, false)));
     }
     let set = if function.returns_set { "SETOF " } else { "" };
-    Some(format!("{set}{}", format_type(catalog, function.returns, None)))
+    Some(format!("{set}{}", format_type(catalog, &[], function.returns, None)))
 }
 
 /// `pg_get_function_arguments`. Defaults are not shown: they are kept in a form that only PostgreSQL reads.

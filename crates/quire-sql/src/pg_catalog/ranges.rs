@@ -3,7 +3,7 @@
 use quire_types::{Catalog, IndexMethod, RangeDef, SqlType, TypeDef, TypeKind};
 
 use crate::pg_catalog::rows::{Row, int, oid, text};
-use crate::postgres::{builtin_functions, builtin_types, operator_classes};
+use crate::postgres::{builtin_types, operator_classes};
 use crate::values;
 
 /// Columns of `pg_type`: `kind` is `range` or `multirange`.
@@ -29,8 +29,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |ty: &TypeDef, range: &RangeDef| {
         let element = values::oid_of(range.element);
         let class = operator_classes::default_class(operator_classes::method_oid(IndexMethod::Btree), range.element);
-        let own = |id: u32| catalog.functions.0.values().find(|function| function.id.0 == id).map(|function| function.name.clone());
-        let difference = range.difference.and_then(|id| own(id).or_else(|| builtin_functions::name_of(id.into())));
+
         Row::from([
             ("rngtypid", oid(ty.id.0)),
             ("rngsubtype", oid(element)),
@@ -38,7 +37,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
             ("rngcollation", oid(builtin_types::by_oid(element.into()).map_or(0, |info| info.collation))),
             ("rngsubopc", oid(class.map_or(0, |class| class.oid))),
             ("rngcanonical", text("-")),
-            ("rngsubdiff", text(difference.as_deref().unwrap_or("-"))),
+            ("rngsubdiff", oid(range.difference.unwrap_or(0))),
         ])
     };
     let rows = catalog.types.0.values().filter_map(|ty| match &ty.kind {

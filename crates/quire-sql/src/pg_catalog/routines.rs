@@ -1,27 +1,24 @@
 //! Functions that users define, as the catalogs have them: `pg_proc`, `pg_aggregate`, and what `pg_get_functiondef` and its kind say of them.
 
-use std::sync::Arc;
-
 use datafusion::common::ScalarValue;
+use quire_binder::Type;
+use quire_binder::deparse::Printer;
+use quire_binder::stored::Site;
 use quire_functions::quoted;
 use quire_types::{
-    ArgumentDef, ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType, FunctionVolatility,
-    RightsTarget, SchemaId,
+    ArgumentDef, ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType, FunctionVolatility, RightsTarget,
 };
 
-use crate::SqlError;
-use crate::names::function_calls::shown_name;
+use crate::lower::definitions::bound_body;
+use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{shown_type, value_type};
-use crate::names::reg_casts::{type_oid as type_oid_named, user_type_oid};
-use crate::names::views_as_now::in_statement;
+use crate::pg_catalog::definitions::{self, Node};
+
 use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, function_oids};
 use crate::postgres::builtin_types;
 use crate::postgres::oids::schema_name;
-use crate::syntax::ast::object_name;
-use crate::syntax::identifiers::split;
-use crate::syntax::parse::parse;
 use crate::values;
 
 /// `pg_language`'s oids.
@@ -109,9 +106,8 @@ fn row(catalog: &Catalog, function: &FunctionDef) -> Row {
     if function.arguments.iter().any(|argument| argument.name.is_some()) {
         row.insert("proargnames", texts(function.arguments.iter().map(|argument| argument.name.clone().unwrap_or_default())));
     }
-    let defaults: Vec<&str> = function.given().filter_map(|argument| argument.default.as_deref()).collect();
-    if !defaults.is_empty() {
-        row.insert("proargdefaults", text(defaults.join(", ")));
+    if function.given().any(|argument| argument.default.is_some()) {
+        row.insert("proargdefaults", Node::ArgumentDefaults.of(function.id.0, 0));
     }
     if let FunctionBody::Parsed { sql, .. } = &function.body {
         row.insert("prosqlbody", text(sql));
@@ -126,23 +122,20 @@ fn row(catalog: &Catalog, function: &FunctionDef) -> Row {
 /// `pg_aggregate`, likewise.
 pub(super) fn aggregates(seen: &Seen<'_>) -> Vec<Row> {
     let functions = &seen.catalog.functions;
-    let shown = |function: &FunctionDef| shown_name(seen.catalog, seen.path, function);
-    let name = |id: FunctionId| functions.get(id).map_or_else(|| "-".to_string(), |function| shown(function));
+
     let row = |function: &std::sync::Arc<FunctionDef>| {
         let FunctionKind::Aggregate(aggregate) = &function.kind else { return None };
         let mut row = Row::from([
-            ("aggfnoid", text(shown(function))),
+            ("aggfnoid", oid(function.id.0)),
             ("aggkind", text("n")),
-            ("aggtransfn", text(name(aggregate.transition))),
-            ("aggfinalfn", text(aggregate.finish.map_or_else(|| "-".to_string(), name))),
+            ("aggtransfn", oid(aggregate.transition.0)),
+            ("aggfinalfn", oid(aggregate.finish.map_or(0, |id| id.0))),
             ("aggfinalmodify", text("r")),
             ("aggmfinalmodify", text("r")),
             ("aggtranstype", oid(type_oid(aggregate.state))),
             ("aggtransspace", int(0)),
         ]);
-        for none in ["aggcombinefn", "aggserialfn", "aggdeserialfn", "aggmtransfn", "aggminvtransfn", "aggmfinalfn"] {
-            row.insert(none, text("-"));
-        }
+
         aggregate.initial.iter().for_each(|initial| row.insert("agginitval", text(initial)));
         Some(row)
     };
@@ -171,14 +164,7 @@ fn shown(seen: &Seen<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_def
 
 /// A default as PostgreSQL writes it back: a constant in quotes with its type.
 fn shown_default(seen: &Seen<'_>, argument: &ArgumentDef, sql: &str) -> String {
-    let is_text = sql.starts_with('\'') && sql.ends_with('\'') && !sql[1..sql.len() - 1].contains('\'');
-    let type_name = || shown_type(seen.catalog, seen.path, argument.ty);
-    match sql.to_uppercase().as_str() {
-        "NULL" => format!("NULL::{}", type_name()),
-        "TRUE" | "FALSE" => sql.to_lowercase(),
-        _ if is_text => format!("{sql}::{}", type_name()),
-        _ => sql.to_string(),
-    }
+    definitions::shown(seen.cell, Site::Default("", Type::of_function(argument.ty)), sql, false)
 }
 
 /// `pg_get_function_result`.
@@ -213,38 +199,10 @@ pub(super) fn argument_default(seen: &Seen<'_>, oid: i64, number: i64) -> Option
 
 /// `pg_get_function_sqlbody`.
 pub(super) fn body(seen: &Seen<'_>, oid: i64) -> Option<String> {
-    let FunctionBody::Parsed { sql, reads } = &found(seen, oid)?.body else { return None };
-    let mut statements = parse(sql).ok()?;
-    statements.iter_mut().for_each(|statement| in_statement(statement, reads, seen.catalog));
-    let statements: Vec<String> = statements.iter().map(|statement| format!(" {statement};\n")).collect();
-    Some(format!("BEGIN ATOMIC\n{}END", statements.concat()))
-}
-
-/// The oid of a function by its name, or by that and the types of its arguments: what `f::regproc` and `f(int)::regprocedure` are here.
-pub(super) fn oid_named(seen: &Seen<'_>, text: &str) -> Result<Option<i64>, SqlError> {
-    let (name, types) = match text.split_once('(') {
-        Some((name, rest)) => (name, Some(rest.trim_end().trim_end_matches(')'))),
-        None => (text, None),
-    };
-    let (schema, name) = split(&object_name(name.trim())?)?;
-    let schemas = schema.as_ref().map_or(seen.path, std::slice::from_ref);
-    let schemas: Vec<SchemaId> = schemas.iter().filter_map(|schema| Some(seen.catalog.schema_by_name(schema)?.id)).collect();
-    let wanted: Option<Vec<Option<i64>>> = types.map(|types| {
-        let type_of = |name: &str| type_oid_named(name).or_else(|| user_type_oid(name, seen.catalog, seen.path).ok().flatten());
-        types.split(',').map(str::trim).filter(|name| !name.is_empty()).map(type_of).collect()
-    });
-    let is_meant = |function: &&Arc<FunctionDef>| {
-        let given = || function.arguments.iter().filter(|argument| argument.mode.is_given()).map(|argument| Some(type_oid(argument.ty)));
-        function.name == name
-            && schemas.contains(&function.schema)
-            && wanted.as_ref().is_none_or(|wanted| given().eq(wanted.iter().copied()))
-    };
-    let mut found = seen.catalog.functions.0.values().filter(is_meant);
-    let first = found.next().map(|function| function.id.0.into());
-    match found.next() {
-        Some(_) => Err(SqlError::new("42725", format!("more than one function named \"{name}\""))),
-        None => Ok(first),
-    }
+    let (function, env) = (found(seen, oid)?, SessionEnvironment::new(seen.cell));
+    let FunctionBody::Parsed { sql, .. } = &function.body else { return None };
+    let shown = bound_body(&env, function).and_then(|(statements, _)| Printer::shown(&env).body(function, &statements));
+    Some(shown.unwrap_or_else(|_| format!("BEGIN ATOMIC\n {sql};\nEND")))
 }
 
 /// `pg_get_functiondef`.

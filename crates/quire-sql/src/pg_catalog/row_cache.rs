@@ -13,6 +13,7 @@ use quire_types::{Catalog, ConstraintKind, SchemaId, TableDef, TableId, TypeId, 
 use crate::names::materialized_views::plain_views;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid};
 use crate::postgres::relations::{self, Relation};
+use crate::values::Style;
 
 /// Versions of which something is kept: the one that is committed, the one before, and those of two transactions that define something.
 const VERSIONS_MAX: usize = 4;
@@ -25,10 +26,13 @@ pub(crate) struct Known {
     rows: Mutex<Rows>,
 }
 
-/// Rows of system relations, with the search path that they were made for.
+/// The settings by which definitions are printed: search path, time zone and style.
+type Display = (Vec<String>, String, Style);
+
+/// Rows of system relations, with the settings that they were made for.
 #[derive(Default)]
 struct Rows {
-    kept: HashMap<i64, (Vec<String>, RecordBatch)>,
+    kept: HashMap<i64, (Display, RecordBatch)>,
     bytes: usize,
 }
 
@@ -71,8 +75,8 @@ impl Known {
     }
 
     /// The rows of a system relation, made if they were not before.
-    pub(super) fn rows(&self, relation: &Relation, path: &[String], make: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
-        if let Some((_, rows)) = self.rows.lock().kept.get(&relation.oid).filter(|(of, _)| of == path) {
+    pub(super) fn rows(&self, relation: &Relation, display: Display, make: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
+        if let Some((_, rows)) = self.rows.lock().kept.get(&relation.oid).filter(|(of, _)| *of == display) {
             return Ok(rows.clone());
         }
         let rows = make()?;
@@ -83,7 +87,7 @@ impl Known {
         }
         if kept.bytes + bytes <= KEPT_BYTES_MAX {
             kept.bytes += bytes;
-            kept.kept.insert(relation.oid, (path.to_vec(), rows.clone()));
+            kept.kept.insert(relation.oid, (display, rows.clone()));
         }
         Ok(rows)
     }
@@ -219,7 +223,7 @@ mod tests {
         let known = Known::of(&catalog);
         let mut made = 0;
         for path in ["public", "public", "other"] {
-            let rows = known.rows(relation, &[path.to_string()], || {
+            let rows = known.rows(relation, (vec![path.to_string()], "UTC".into(), Style::default()), || {
                 made += 1;
                 batch(relation, &relation.arrow(), &[Row::from([("nspname", text(path)), ("oid", oid(1))])])
             })?;

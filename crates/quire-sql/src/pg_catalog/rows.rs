@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BooleanArray, Int16Array, Int32Array, Int64Array, StringBuilder, new_null_array};
+use arrow::array::{ArrayRef, BooleanArray, Int16Array, Int32Array, Int64Array, StringViewBuilder, new_null_array};
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::{Result, ScalarValue};
+use quire_functions::functions::cast_scalar;
+use quire_types::SqlType;
 
+use crate::pg_catalog::function_oids::function_oid;
 use crate::postgres::relations::{Column, Relation};
+use crate::values::TimeContext;
 
 /// A row: the columns that matter. Of the others, those that may be NULL are, and the rest have their type's zero.
 #[derive(Clone, Debug, Default)]
@@ -28,13 +32,9 @@ impl Row {
         }
     }
 
-    /// Puts others in the places of its texts.
-    pub(crate) fn change_texts(&mut self, change: impl Fn(String) -> String) {
-        for (_, value) in &mut self.0 {
-            if let ScalarValue::Utf8(Some(text)) = value {
-                *text = change(std::mem::take(text));
-            }
-        }
+    /// The value of an integer column.
+    pub(crate) fn number(&self, name: &str) -> Option<i64> {
+        if let Some(ScalarValue::Int64(number)) = self.get(name, &mut 0) { *number } else { None }
     }
 
     /// With the columns of another.
@@ -130,7 +130,10 @@ fn array_of(column: &Column, data_type: &DataType, rows: &[Row]) -> Result<Array
     }
     let absent = if column.not_null { zero(data_type)? } else { ScalarValue::try_from(data_type)? };
     let values = rows.iter().map(|row| match row.get(column.name, &mut place) {
-        Some(value) => value.cast_to(data_type),
+        Some(value) => match SqlType::of_arrow(data_type) {
+            Some(ty @ (SqlType::Inet | SqlType::Bytea | SqlType::Exact(_))) => cast_scalar(value, ty, &TimeContext::unknown()),
+            _ => value.cast_to(data_type),
+        },
         None => Ok(absent.clone()),
     });
     ScalarValue::iter_to_array(values.collect::<Result<Vec<_>>>()?)
@@ -141,12 +144,14 @@ fn plain_array(column: &Column, data_type: &DataType, rows: &[Row]) -> Option<Ar
     let mut place = 0;
     let number = |row: &Row, place: &mut usize| match row.get(column.name, place) {
         Some(ScalarValue::Int64(value)) => Some(*value),
+        // A built-in function is given by its name.
+        Some(ScalarValue::Utf8(Some(name))) if column.ty == "regproc" => Some(function_oid(name).or(Some(0))),
         None => Some(column.not_null.then_some(0)),
         Some(_) => None,
     };
     match data_type {
-        DataType::Utf8 => {
-            let mut texts = StringBuilder::with_capacity(rows.len(), 8 * rows.len());
+        DataType::Utf8View => {
+            let mut texts = StringViewBuilder::with_capacity(rows.len());
             for row in rows {
                 match row.get(column.name, &mut place) {
                     Some(ScalarValue::Utf8(text)) => texts.append_option(text.as_deref()),
@@ -181,7 +186,7 @@ fn plain_array(column: &Column, data_type: &DataType, rows: &[Row]) -> Option<Ar
 
 fn zero(data_type: &DataType) -> Result<ScalarValue> {
     match data_type {
-        DataType::Utf8 => Ok(text("")),
+        DataType::Utf8View | DataType::BinaryView => text("").cast_to(data_type),
         DataType::Boolean => Ok(truth(false)),
         DataType::List(item) => Ok(ScalarValue::List(ScalarValue::new_list_nullable(&[], item.data_type()))),
         other => ScalarValue::new_zero(other),
@@ -208,7 +213,7 @@ mod tests {
         assert_eq!((value("oid", 0)?, value("oid", 1)?), (oid(7), oid(0)));
         assert_eq!((value("relnatts", 0)?, value("relnatts", 1)?), (ScalarValue::Int16(Some(3)), ScalarValue::Int16(Some(0))));
         assert_eq!((value("relhasindex", 0)?, value("relhasindex", 1)?), (truth(true), truth(false)));
-        assert_eq!((value("relkind", 0)?, value("reltuples", 1)?), (text(""), ScalarValue::Float32(Some(2.0))));
+        assert_eq!((value("relkind", 0)?, value("reltuples", 1)?), (ScalarValue::new_utf8view(""), ScalarValue::Float32(Some(2.0))));
         assert!(value("relacl", 0)?.is_null());
         Ok(())
     }

@@ -1,23 +1,14 @@
 //! Sequences in the system catalogs, and as relations.
 
 use datafusion::common::ScalarValue;
-use quire_types::{Catalog, Generated, RightsTarget, SequenceDef, SqlType};
+use quire_types::{Catalog, Generated, RightsTarget, SequenceDef};
 
-use crate::names::sequence_defaults::{sequences_of, shown_default};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
-use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{access, deparse};
+
+use crate::pg_catalog::access;
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 use crate::values;
-
-/// A DEFAULT as the catalogs show it.
-pub(super) fn default(seen: &Seen<'_>, sql: &str, ty: SqlType) -> String {
-    match sequences_of(sql).is_empty() {
-        true => deparse::default(sql, ty),
-        false => shown_default(sql, |oid| seen.class_name(oid)),
-    }
-}
 
 /// `pg_sequence`.
 pub(super) fn pg_sequence(catalog: &Catalog) -> Vec<Row> {
@@ -44,7 +35,7 @@ pub(super) fn pg_sequences(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
             ("schemaname", text(schema_name(catalog, s.schema))),
             ("sequencename", text(&s.name)),
             ("sequenceowner", access::owner_name(catalog, RightsTarget::Relation(s.id))),
-            ("data_type", text(s.ty.name())),
+            ("data_type", oid(values::oid_of(s.ty))),
             ("start_value", int(s.start)),
             ("min_value", int(s.min)),
             ("max_value", int(s.max)),

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, SqlType, TEMPLATE_DATABASE, TableDef, ViewDef};
+use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, TEMPLATE_DATABASE, TableDef, ViewDef};
 
 use crate::base::locale::Category;
 use crate::base::parameter::{Kind, Parameter};
 use crate::base::parameters;
-use crate::base::result::WireType;
+
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
-use crate::pg_catalog::rows::{Row, int, oid, text, texts, truth};
+use crate::pg_catalog::rows::{Row, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{access, indexes, viewdef};
+use crate::pg_catalog::{access, definitions, indexes};
 use crate::postgres::oids::{database_oid, schema_name};
 use crate::transaction::cluster::SeenSession;
 use crate::transaction::open_sessions::OpenSession;
@@ -172,28 +172,13 @@ pub(super) fn prepared_statements(cell: &ScopeCell) -> Vec<Row> {
             ("name", text(name)),
             ("statement", text(&*statement.text)),
             ("prepare_time", moment(Some(statement.made))),
-            ("parameter_types", texts(statement.parameters.iter().map(|ty| type_name(*ty)))),
+            ("parameter_types", oids(statement.parameters.iter().map(|ty| i64::from(ty.oid)))),
             ("from_sql", truth(statement.is_by_sql)),
             ("generic_plans", int(0)),
             ("custom_plans", int(0)),
         ])
     });
     rows.collect()
-}
-
-/// A parameter's type, as a `regtype` shows it.
-fn type_name(ty: WireType) -> String {
-    match ty {
-        WireType::Scalar(_) | WireType::Array(_) => ty.stored().unbounded_name(),
-        WireType::Vector(SqlType::Int2) => "int2vector".into(),
-        WireType::Vector(_) => "oidvector".into(),
-        WireType::Oid => "oid".into(),
-        WireType::Oids => "oid[]".into(),
-        WireType::Names => "name[]".into(),
-        WireType::Name => "name".into(),
-        WireType::QuotedChar => "\"char\"".into(),
-        WireType::Unknown => "text".into(),
-    }
 }
 
 /// `pg_cursors`: those that DECLARE has made.
@@ -256,7 +241,7 @@ pub(super) fn views(seen: &Seen<'_>) -> Vec<Row> {
             ("schemaname", text(schema_name(seen.catalog, v.schema))),
             ("viewname", text(&v.name)),
             ("viewowner", access::owner_name(seen.catalog, RightsTarget::Relation(v.id))),
-            ("definition", text(viewdef::definition(seen, v, false))),
+            ("definition", text(definitions::view(seen, v, false, None))),
         ])
     };
     plain_views(seen.catalog).map(|v| row(v)).collect()
@@ -271,7 +256,7 @@ pub(super) fn materialized_views(seen: &Seen<'_>) -> Vec<Row> {
             ("matviewowner", access::owner_name(seen.catalog, RightsTarget::Relation(table.id))),
             ("hasindexes", truth(table.indexes().next().is_some())),
             ("ispopulated", truth(!query.options.unpopulated)),
-            ("definition", text(viewdef::definition(seen, query, false))),
+            ("definition", text(definitions::view(seen, query, false, None))),
         ])
     };
     let queries = seen.catalog.views.values().filter_map(|query| Some((seen.catalog.tables.get(&owner(query)?)?.as_ref(), query.as_ref())));

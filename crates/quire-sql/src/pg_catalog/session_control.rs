@@ -21,7 +21,7 @@ use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::pg_catalog::udf::{argument, nothing, register_function, wrong_argument};
-use crate::syntax::session_calls::{AWAITED_SLEEP, SLEEP};
+
 use crate::transaction::cluster::{Question, SeenSession};
 use crate::transaction::open_sessions::{Wait, now};
 use crate::transaction::scope::ScopeCell;
@@ -32,8 +32,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 const OWN_END: Duration = Duration::from_secs(10);
 const DAY_SECONDS: f64 = 86_400.0;
 
+/// A `pg_sleep` that holds no thread while it waits.
+const AWAITED_SLEEP: &str = "quire_sleep";
+
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
-    register_function(context, cell, SLEEP, DataType::Utf8View, |cell, args, _| {
+    register_function(context, cell, "pg_sleep", DataType::Utf8View, |cell, args, _| {
         let [given] = args else { return Err(SqlError::new("42883", "pg_sleep has one argument")) };
         let pauses = pauses(given)?;
         let _waiting = cell.own_session().map(|session| session.waits_for(Wait::Sleep));

@@ -3,19 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListArray, ListBuilder, StringArray, StringBuilder};
-use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use arrow::array::{ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
+use arrow::datatypes::{DataType, Field};
 use datafusion::prelude::SessionContext;
-use quire_functions::functions::InTypes;
-use quire_functions::quoted;
-use quire_types::{Notification, SqlType, row_types_named_in};
+use quire_types::Notification;
 
 use crate::SqlError;
 use crate::base::as_of;
 use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
-use crate::postgres::builtin_types::row_type_name;
+
 use crate::transaction::scope::ScopeCell;
 
 /// Says something to those who listen, once the transaction has committed.
@@ -63,13 +59,13 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let functions: Vec<(&'static str, DataType, Body)> = vec![
         ("current_setting", DataType::Utf8, current_setting),
         ("set_config", DataType::Utf8, set_config),
-        ("quire_current_user", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.catalog().access.name_of(cell.identity()?.current)), n))),
-        ("quire_session_user", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.catalog().access.name_of(cell.identity()?.session)), n))),
+        ("current_user", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.catalog().access.name_of(cell.identity()?.current)), n))),
+        ("session_user", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.catalog().access.name_of(cell.identity()?.session)), n))),
         ("current_database", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.catalog().database_name(cell.database())), n))),
         ("current_schema", DataType::Utf8, |cell, _, n| Ok(repeat(existing_path(cell).first().map(String::as_str), n))),
         ("current_schemas", texts.clone(), current_schemas),
         (PG_NOTIFY, DataType::Utf8View, notify),
-        ("quire_rows_of_pg_listening_channels", texts, listening_channels),
+        ("pg_listening_channels", texts, listening_channels),
         // The log holds them up before there are too many.
         ("pg_notification_queue_usage", DataType::Float64, |_, _, n| Ok(Arc::new(Float64Array::from(vec![0.0; n])))),
         ("pg_backend_pid", DataType::Int32, |cell, _, n| Ok(Arc::new(Int32Array::from(vec![cell.backend_pid(); n])))),
@@ -83,8 +79,6 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_size_pretty", DataType::Utf8, |_, args, _| describe(args, |bytes| Some(size_pretty(bytes)))),
     ];
     register_all(context, cell, functions);
-    context.register_udf(ScalarUDF::from(TypeOf { signature: Signature::any(1, Volatility::Stable) }));
-    context.register_udf(ScalarUDF::from(ArrayOfQuery { signature: Signature::any(1, Volatility::Immutable) }));
 }
 
 fn current_setting(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
@@ -154,91 +148,4 @@ fn size_pretty(bytes: i64) -> String {
         unit += 1;
     }
     format!("{} {}", size.round(), UNITS[unit])
-}
-
-/// `pg_typeof(x)`: the name of its argument's type.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct TypeOf {
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for TypeOf {
-    fn name(&self) -> &str {
-        "pg_typeof"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Utf8)
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let name = args.arg_fields.first().map_or_else(|| "unknown".to_string(), |field| type_name(field));
-        let catalog = args.config_options.extensions.get::<InTypes>().map(InTypes::catalog).unwrap_or_default();
-        let name = catalog.types.named_in(&name, |ty| quoted(&ty.name)).unwrap_or(name);
-        let name = row_types_named_in(&name, |id| row_type_name(&catalog, id.0.into())).unwrap_or(name);
-        Ok(ColumnarValue::Scalar(ScalarValue::Utf8(Some(name))))
-    }
-}
-
-fn type_name(field: &Field) -> String {
-    if let Some(ty) = SqlType::of_rows(field) {
-        return ty.name();
-    }
-    match field.data_type() {
-        DataType::Null => "unknown".to_string(),
-        _ => match (SqlType::of_field(field), field.data_type()) {
-            (Some(ty), _) => ty.unbounded_name(),
-            (None, DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _)) => type_name(item),
-            (None, _) => SqlType::Text.name(),
-        },
-    }
-}
-
-/// What `ARRAY(SELECT …)` makes of `array_agg`'s NULL for no rows: an empty array.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ArrayOfQuery {
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for ArrayOfQuery {
-    fn name(&self) -> &str {
-        "quire_array"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(types[0].clone())
-    }
-
-    /// With what is noted of the items' type.
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        Ok(Arc::new(args.arg_fields[0].as_ref().clone().with_name(self.name())))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        match &args.args[0] {
-            ColumnarValue::Array(arrays) => or_empty(arrays.clone()).map(ColumnarValue::Array),
-            // One for all rows is not written out for each.
-            ColumnarValue::Scalar(array) => ScalarValue::try_from_array(&or_empty(array.to_array()?)?, 0).map(ColumnarValue::Scalar),
-        }
-    }
-}
-
-fn or_empty(array: ArrayRef) -> Result<ArrayRef> {
-    let Some(list) = array.as_list_opt::<i32>().filter(|list| list.null_count() > 0) else { return Ok(array) };
-    let DataType::List(item) = list.data_type() else { return Ok(array) };
-    // A NULL may still span values: only lists that are there keep theirs.
-    let lengths = (0..list.len()).map(|i| if list.is_null(i) { 0 } else { list.value_length(i) as usize });
-    let offsets = arrow::buffer::OffsetBuffer::from_lengths(lengths);
-    let kept: Vec<ArrayRef> = (0..list.len()).filter(|i| list.is_valid(*i)).map(|i| list.value(i)).collect();
-    let kept: Vec<&dyn Array> = kept.iter().map(AsRef::as_ref).collect();
-    let values = if kept.is_empty() { arrow::array::new_empty_array(item.data_type()) } else { arrow::compute::concat(&kept)? };
-    Ok(Arc::new(ListArray::try_new(item.clone(), offsets, values, None)?))
 }

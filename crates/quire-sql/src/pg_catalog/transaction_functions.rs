@@ -19,9 +19,8 @@ use quire_types::{RowId, TableId, TxnId};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::pg_catalog::udf::{of_session, text_of, truths, wrong_argument};
-use crate::planner::lock_rows;
-use crate::syntax::current_of::CURRENT_OF;
 use crate::transaction::scope::ScopeCell;
+use quire_binder::marks::CURRENT_OF;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
     let id = of_session("quire_txn_id", DataType::Utf8, cell, |cell, _, rows| {
@@ -30,7 +29,6 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: 
         Ok(Arc::new(StringArray::from(vec![shown(scope.txn_id); rows])))
     });
     context.register_udf(id);
-    context.register_udf(lock_rows::mark());
     context.register_udf(of_session(CURRENT_OF, DataType::Boolean, cell, current_of));
     let signature = Signature::string(1, Volatility::Volatile);
     let status = TransactionStatus { client: client.clone(), cell: cell.clone(), signature };

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use quire_binder::Type;
+use quire_binder::stored::Site;
 use quire_functions::quoted;
 use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, TriggerTiming};
 
 use crate::names::function_calls::shown_name;
-use crate::pg_catalog::deparse::as_written;
+use crate::pg_catalog::definitions;
 use crate::pg_catalog::rows::{Row, count, int, numbers, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::builtin_functions::trigger_function_name;
@@ -125,7 +127,7 @@ pub(super) fn definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<Stri
         trigger.new_table.iter().for_each(|name| out.push_str(&format!("NEW TABLE AS {} ", quoted(name))));
     }
     out.push_str(if trigger.for_each_row { "FOR EACH ROW " } else { "FOR EACH STATEMENT " });
-    trigger.condition.iter().for_each(|condition| out.push_str(&format!("WHEN ({}) ", as_written(condition))));
+    out.extend(condition(seen, trigger, pretty).map(|condition| format!("WHEN ({condition}) ")));
     Some(out + &action(seen, trigger))
 }
 
@@ -152,7 +154,7 @@ pub(super) fn listed(seen: &Seen<'_>) -> Vec<Row> {
                 ("action_orientation", text(if trigger.for_each_row { "ROW" } else { "STATEMENT" })),
                 ("action_timing", text(timing(trigger))),
             ]);
-            trigger.condition.iter().for_each(|condition| row.insert("action_condition", text(format!("({condition})"))));
+            condition(seen, trigger, false).iter().for_each(|condition| row.insert("action_condition", text(condition)));
             trigger.old_table.iter().for_each(|name| row.insert("action_reference_old_table", text(name)));
             trigger.new_table.iter().for_each(|name| row.insert("action_reference_new_table", text(name)));
             row
@@ -161,4 +163,10 @@ pub(super) fn listed(seen: &Seen<'_>) -> Vec<Row> {
         events(trigger).into_iter().filter(|event| *event != "TRUNCATE").map(row).collect()
     };
     seen.catalog.triggers.values().flat_map(of).collect()
+}
+
+/// WHEN. On a view it reads no row.
+fn condition(seen: &Seen<'_>, trigger: &TriggerDef, pretty: bool) -> Option<String> {
+    let site = seen.catalog.tables.get(&trigger.table).map_or(Site::Default("", Type::BOOL), |table| Site::Trigger(table));
+    Some(definitions::shown(seen.cell, site, trigger.condition.as_ref()?, pretty))
 }

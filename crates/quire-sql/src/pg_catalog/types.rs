@@ -13,22 +13,24 @@ use crate::names::user_types::shown;
 use crate::pg_catalog::classes::DEFAULT_COLLATION;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::udf::{argument, wrong_argument};
+use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, domains, ranges};
 use crate::postgres::oids::{composite_class_oid, label_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 use crate::{SqlError, values};
 
 /// `pg_type`: each type, and that of its arrays.
-pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
-    let of_users = catalog.types.0.values().flat_map(|ty| [row(catalog, ty), array_row(catalog, ty)]);
-    of_users.chain(extension_types::all(catalog).flat_map(|(ty, schema)| of_extension(catalog, ty, schema))).collect()
+pub(super) fn rows(seen: &Seen<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
+    let of_users = catalog.types.0.values().flat_map(|ty| [row(seen, ty), array_row(catalog, ty)]);
+    of_users.chain(extension_types::all(catalog).flat_map(|(ty, schema)| of_extension(seen, ty, schema))).collect()
 }
 
 /// The type of an extension, and that of its arrays.
-fn of_extension(catalog: &Catalog, ty: SqlType, schema: SchemaId) -> [Row; 2] {
+fn of_extension(seen: &Seen<'_>, ty: SqlType, schema: SchemaId) -> [Row; 2] {
     let name = ty.name();
-    let function = |what: &str| text(format!("{name}_{what}"));
     let is_text = ty == SqlType::Citext;
+    let function = |what: &str| text(format!("{name}{}{what}", if is_text { "" } else { "_" }));
     let of_type = Row::from([
         ("typlen", int(-1)),
         ("typbyval", truth(false)),
@@ -42,7 +44,7 @@ fn of_extension(catalog: &Catalog, ty: SqlType, schema: SchemaId) -> [Row; 2] {
         ("typcollation", oid(if is_text { DEFAULT_COLLATION } else { 0 })),
     ]);
     let def = TypeDef { id: TypeId(values::oid_of(ty)), schema, name, kind: TypeKind::Enum(vec![]) };
-    let (mut row, mut arrays) = (row(catalog, &def), array_row(catalog, &def));
+    let (mut row, mut arrays) = (row(seen, &def), array_row(seen.catalog, &def));
     row.extend(of_type);
     arrays.insert("typcollation", oid(if is_text { DEFAULT_COLLATION } else { 0 }));
     [row, arrays]
@@ -63,7 +65,8 @@ fn common(catalog: &Catalog, ty: &TypeDef, id: u32, name: String) -> Row {
     ])
 }
 
-fn row(catalog: &Catalog, ty: &TypeDef) -> Row {
+fn row(seen: &Seen<'_>, ty: &TypeDef) -> Row {
+    let catalog = seen.catalog;
     let mut row = common(catalog, ty, ty.id.0, ty.name.clone());
     row.insert("typarray", oid(ty.id.of_arrays()));
     row.insert("typsubscript", text("-"));
@@ -81,7 +84,7 @@ fn row(catalog: &Catalog, ty: &TypeDef) -> Row {
             ("typsend", text("enum_send")),
             ("typstorage", text("p")),
         ])),
-        TypeKind::Domain(domain) => row.extend(domains::type_row(catalog, domain)),
+        TypeKind::Domain(domain) => row.extend(domains::type_row(seen, ty, domain)),
         TypeKind::Composite(_) => row.extend(of_rows(composite_class_oid(ty.id))),
         TypeKind::Range(range) => row.extend(ranges::type_row("range", range.element)),
         TypeKind::Multirange(element) => row.extend(ranges::type_row("multirange", *element)),
@@ -151,15 +154,6 @@ pub(super) fn labels(catalog: &Catalog) -> Vec<Row> {
 fn by_oid(catalog: &Catalog, oid: i64) -> Option<(&Arc<TypeDef>, bool)> {
     let id = u32::try_from(oid).ok()?;
     Some((catalog.types.get(TypeId(id & !1))?, id % 2 == 1))
-}
-
-/// A type that a user defined, by the name that `format_type` gives.
-pub(super) fn name_of(catalog: &Catalog, path: &[String], oid: i64) -> Option<String> {
-    if let Some(name) = extension_types::shown(catalog, path, oid) {
-        return Some(name);
-    }
-    let (ty, is_array) = by_oid(catalog, oid)?;
-    Some(format!("{}{}", shown(catalog, path, ty), if is_array { "[]" } else { "" }))
 }
 
 /// `pg_type_is_visible`: what is built in always is.

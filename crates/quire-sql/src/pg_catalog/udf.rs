@@ -6,11 +6,11 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array, ListArray, StringArray, StringViewArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{CastOptions, cast, cast_with_options};
-use arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
+use arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
-use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
 use quire_types::SqlType;
 
@@ -23,14 +23,12 @@ use crate::transaction::scope::ScopeCell;
 pub(crate) type Body = fn(&ScopeCell, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
 
 /// A function that asks the session: name, what it gives, and how.
-pub(super) struct OfSession {
-    pub(super) name: &'static str,
-    pub(super) returns: DataType,
-    pub(super) body: Body,
-    pub(super) cell: Arc<ScopeCell>,
-    pub(super) signature: Signature,
-    /// Of a number it gives just that: the call is left out then.
-    pub(super) passes_numbers: bool,
+struct OfSession {
+    name: &'static str,
+    returns: DataType,
+    body: Body,
+    cell: Arc<ScopeCell>,
+    signature: Signature,
 }
 
 pub(crate) fn register_all(context: &SessionContext, cell: &Arc<ScopeCell>, functions: Vec<(&'static str, DataType, Body)>) {
@@ -50,7 +48,7 @@ pub(crate) fn of_session(name: &'static str, returns: DataType, cell: &Arc<Scope
         vec![datafusion::logical_expr::TypeSignature::Nullary, datafusion::logical_expr::TypeSignature::VariadicAny],
         Volatility::Volatile,
     );
-    ScalarUDF::from(OfSession { name, returns, body, cell: cell.clone(), signature, passes_numbers: false })
+    ScalarUDF::from(OfSession { name, returns, body, cell: cell.clone(), signature })
 }
 
 pub(crate) fn repeat(value: Option<&str>, rows: usize) -> ArrayRef {
@@ -116,15 +114,11 @@ pub(super) fn oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlE
     names.as_string::<i32>().iter().map(oid).collect()
 }
 
-pub(super) fn list_of(array: &ArrayRef) -> Result<&ListArray, SqlError> {
-    array.as_list_opt::<i32>().ok_or_else(|| SqlError::new("42883", format!("an array is needed, not {}", array.data_type())))
-}
-
-/// `first`, `first` + 1, … for each item of a list.
-pub(super) fn ordinals(array: &ArrayRef, first: i32) -> Result<ArrayRef, SqlError> {
-    let list = list_of(array)?;
+/// 1, 2, … for the elements of an array.
+pub(super) fn ordinals(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
+    let list = crate::values::Arrays::of(array.as_list()).lists;
     let lengths: Vec<usize> = (0..list.len()).map(|row| if list.is_null(row) { 0 } else { list.value_length(row) as usize }).collect();
-    let numbers: Int32Array = lengths.iter().flat_map(|length| first..first + *length as i32).collect();
+    let numbers: Int32Array = lengths.iter().flat_map(|length| 1..=*length as i32).collect();
     let field = Arc::new(Field::new_list_field(DataType::Int32, true));
     let made = ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), Arc::new(numbers), None);
     made.map(|list| Arc::new(list) as ArrayRef).map_err(wrong_argument)
@@ -161,22 +155,6 @@ impl ScalarUDFImpl for OfSession {
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
         Ok(self.returns.clone())
-    }
-
-    fn return_field_from_args(&self, _: ReturnFieldArgs) -> Result<FieldRef> {
-        // Only what gives nothing gives a view.
-        let is_void = self.returns == DataType::Utf8View;
-        let field = if is_void { SqlType::Void.field(self.name, true) } else { Field::new(self.name, self.returns.clone(), true) };
-        Ok(Arc::new(field))
-    }
-
-    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        match args.as_slice() {
-            [number] if self.passes_numbers && info.get_data_type(number)?.is_numeric() => {
-                Ok(ExprSimplifyResult::Simplified(datafusion::logical_expr::cast(number.clone(), DataType::Int64)))
-            }
-            _ => Ok(ExprSimplifyResult::Original(args)),
-        }
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

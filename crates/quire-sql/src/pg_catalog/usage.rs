@@ -12,14 +12,23 @@ use crate::pg_catalog::rows::{Row, count, figure, oid, text};
 use crate::pg_catalog::udf::{nothing, register_function};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{database_oid, index_oid, schema_name};
-use crate::syntax::catalog_queries::CATALOG_VERSION;
+
 use crate::table::usage::TableUsage;
 use crate::transaction::scope::ScopeCell;
 
 pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     // Rows of the catalogs are made anew from the snapshot: to who asks whether one has changed since an earlier one, it has.
-    register_function(context, cell, CATALOG_VERSION, DataType::Int64, |cell, _, rows| {
+    register_function(context, cell, "quire_catalog_xmin", DataType::Int64, |cell, _, rows| {
         Ok(Arc::new(Int64Array::from_value(i64::from(cell.get().view.lsn.0 as u32), rows)))
+    });
+    register_function(context, cell, "pg_stat_get_numscans", DataType::Int64, |cell, args, _| {
+        let scope = cell.get();
+        let seen = Seen::of(cell, &scope, &[]);
+        let of_tables = tables(&seen, cell).into_iter().map(|row| (row.number("relid"), row.number("seq_scan")));
+        let of_indexes = indexes(seen.catalog, cell).into_iter().map(|row| (row.number("indexrelid"), row.number("idx_scan")));
+        let scans: std::collections::HashMap<_, _> = of_tables.chain(of_indexes).collect();
+        let oids = crate::pg_catalog::udf::oids(&seen, &args[0])?;
+        Ok(Arc::new(oids.iter().map(|oid| oid.map(|_| scans.get(&oid).copied().flatten().unwrap_or(0))).collect::<Int64Array>()))
     });
     // Figures are counted at once, and each statement reads them anew: there is nothing to forget or to wait for.
     for name in ["pg_stat_clear_snapshot", "pg_stat_force_next_flush"] {

@@ -11,10 +11,12 @@ use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::pg_catalog::row_cache::{Known, system_relation};
 use crate::postgres::oids::{schema_name, system_class_oid};
+use crate::postgres::relations;
 use crate::syntax::identifiers::split;
-use crate::transaction::scope::Scope;
+use crate::transaction::scope::{Scope, ScopeCell};
 
 pub(crate) struct Seen<'a> {
+    pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: &'a Catalog,
     pub(crate) view: &'a View,
     pub(crate) path: &'a [String],
@@ -22,8 +24,8 @@ pub(crate) struct Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    pub(crate) fn of(scope: &'a Scope, path: &'a [String]) -> Seen<'a> {
-        Seen { catalog: &scope.catalog, view: &scope.view, path, known: Known::of(&scope.catalog) }
+    pub(crate) fn of(cell: &'a ScopeCell, scope: &'a Scope, path: &'a [String]) -> Seen<'a> {
+        Seen { cell, catalog: &scope.catalog, view: &scope.view, path, known: Known::of(&scope.catalog) }
     }
 
     fn schema_named(&self, name: &str) -> Option<SchemaId> {
@@ -39,6 +41,7 @@ impl<'a> Seen<'a> {
         Ok(match schema.as_deref() {
             None => self.visible(&name),
             Some("pg_catalog") => system_class_oid(&name),
+            Some(schema @ "information_schema") => relations::find(schema, &name).map(|relation| relation.oid),
             Some(schema) => self.schema_named(schema).and_then(|schema| self.known.relation_named(self.catalog, schema, &name)),
         })
     }

@@ -15,7 +15,8 @@ use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder}
 use quire_optimizer::contains_node;
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::pg_operators::IN_ORDER;
+use crate::lower::kernels::IN_ORDER;
+use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::sorted_rows::sorted;
 
 /// The plan with such orders written out.
@@ -75,9 +76,9 @@ fn is_ordered(expr: &Expr) -> bool {
     function(expr).is_some_and(|function| !function.params.order_by.is_empty())
 }
 
-/// Whether rows of a table are in it. What functions give is called by no schema.
+/// Whether the plan reads a table or a catalog.
 fn has_tables(plan: &LogicalPlan) -> Result<bool> {
-    plan.exists(|node| Ok(matches!(node, LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some())))
+    plan.exists(|node| Ok(matches!(node, LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some() || table_of(scan).is_some())))
 }
 
 /// The rows with their numbers, in the order in which they come.

@@ -11,14 +11,12 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, lit};
 use quire_optimizer::{contains_node, has_expression, may_fail};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::node_expressions::{expr_has_subquery, subquery_of};
+use crate::lower::query::correlation::{outer_references, plan_varies, subquery_of};
 use crate::planner::not_decorrelated::is_correlated;
-use crate::planner::outer_references::outer_references;
 use crate::planner::per_row_subqueries::{State, as_call, calls_below, is_call};
 use crate::planner::subquery_call::{Kind, UNWANTED, WANTED, call, runs_subquery};
-use crate::planner::volatile_values::plan_varies;
 
-/// The plan, whose types are resolved, with calls for the subqueries of such a choice.
+/// The plan with calls for the subqueries of such a choice.
 pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
     if !contains_node(&plan, has_choice)? {
         return Ok(Transformed::no(plan));
@@ -45,14 +43,7 @@ pub(super) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
 
 fn has_choice(node: &LogicalPlan) -> Result<bool> {
     let is_one = |expr: &Expr| is_choice(expr, node.inputs()[0].schema());
-    match node {
-        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => has_expression(node, is_one),
-        // Nothing waits for a call among the keys of groups.
-        LogicalPlan::Aggregate(groups) if !groups.group_expr.iter().any(|key| expr_has_subquery(key, &|_| true)) => {
-            has_expression(node, is_one)
-        }
-        _ => Ok(false),
-    }
+    Ok(matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_)) && has_expression(node, is_one)?)
 }
 
 fn is_choice(expr: &Expr, around: &DFSchema) -> bool {
@@ -141,7 +132,7 @@ pub(super) fn in_case(case: Case) -> Result<Transformed<Expr>> {
     Ok(Transformed::new_transformed(Expr::Case(case), is_changed))
 }
 
-/// Likewise a `coalesce`: its calls are made for the rows where its first arguments, as far as they are known before any call, are NULL.
+/// A `coalesce` whose calls are made for the rows where its first arguments, as far as they are known before any call, are NULL.
 pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>> {
     let is_known = |value: &&Expr| is_fixed(value) && !value.exists(|expr| Ok(is_call(expr))).unwrap_or(true);
     let decided = |value: &Expr| (Box::new(value.clone().is_not_null()), Box::new(lit(UNWANTED)));

@@ -2,80 +2,53 @@
 //!
 //! DataFusion moves such conditions out of the subquery into a join. The subquery must then also return the columns that the conditions
 //! read, and the join finds them by name alone: of two columns called `id` it would take the first. So these columns get unique names here.
+//! So do the keys of columns, because DataFusion moves an equality above an aggregate only if one side is a column.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use crate::planner::node_expressions::keyed_value;
+
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
-use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder};
-use quire_optimizer::{contains_node, has_expression};
+use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator};
+use quire_optimizer::{contains_node, may_fail};
 use quire_walk::{PlanWalk, Walk};
-
-use crate::planner::node_expressions::rewritten;
 
 /// What such a column is called, with a number.
 const READ: &str = "quire:read";
 
 /// The plan with names for such columns of its subqueries.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !has_any(&plan)? {
+    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Subquery(subquery) if needs_names(subquery))))? {
         return Ok(plan);
     }
     let mut number = 0;
+    // The walk shows the subquery of an expression as such a node, too.
     let changed = plan.transform_up_throughout(|node| match node {
-        // LATERAL
         LogicalPlan::Subquery(subquery) => Ok(with_names(subquery, &mut number)?.update_data(LogicalPlan::Subquery)),
-        node => rewritten(node, |expr, _| {
-            Ok(match expr {
-                Expr::ScalarSubquery(subquery) => with_names(subquery, &mut number)?.update_data(Expr::ScalarSubquery),
-                Expr::Exists(Exists { subquery, negated }) => {
-                    with_names(subquery, &mut number)?.update_data(|subquery| Expr::Exists(Exists { subquery, negated }))
-                }
-                Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                    with_names(subquery, &mut number)?.update_data(|subquery| Expr::InSubquery(InSubquery { expr, subquery, negated }))
-                }
-                Expr::SetComparison(SetComparison { expr, subquery, op, quantifier }) => with_names(subquery, &mut number)?
-                    .update_data(|subquery| Expr::SetComparison(SetComparison { expr, subquery, op, quantifier })),
-                other => Transformed::no(other),
-            })
-        }),
+        other => Ok(Transformed::no(other)),
     })?;
     Ok(changed.data)
 }
 
-fn has_any(plan: &LogicalPlan) -> Result<bool> {
-    contains_node(plan, |node| {
-        let is_one = matches!(node, LogicalPlan::Subquery(subquery) if has_namesakes(subquery));
-        let has_one = |expr: &Expr| match expr {
-            Expr::ScalarSubquery(subquery)
-            | Expr::Exists(Exists { subquery, .. })
-            | Expr::InSubquery(InSubquery { subquery, .. })
-            | Expr::SetComparison(SetComparison { subquery, .. }) => has_namesakes(subquery),
-            _ => false,
-        };
-        Ok(is_one || has_expression(node, has_one)?)
-    })
-}
-
-fn has_namesakes(subquery: &Subquery) -> bool {
-    !subquery.outer_ref_columns.is_empty() && !namesakes(&subquery.subquery).is_empty()
+fn needs_names(subquery: &Subquery) -> bool {
+    !subquery.outer_ref_columns.is_empty() && !to_rename(&subquery.subquery).is_empty()
 }
 
 fn with_names(subquery: Subquery, number: &mut usize) -> Result<Transformed<Subquery>> {
-    let namesakes = match subquery.outer_ref_columns.is_empty() {
+    let to_rename = match subquery.outer_ref_columns.is_empty() {
         true => HashSet::new(),
-        false => namesakes(&subquery.subquery),
+        false => to_rename(&subquery.subquery),
     };
-    if namesakes.is_empty() {
+    if to_rename.is_empty() {
         return Ok(Transformed::no(subquery));
     }
     let Subquery { subquery: plan, outer_ref_columns, spans } = subquery;
     let plan = Arc::unwrap_or_clone(plan).transform_up(|node| match node {
-        LogicalPlan::Filter(filter) if is_of_rows(&filter) => with_own_columns(filter, &namesakes, number),
+        LogicalPlan::Filter(filter) if is_of_rows(&filter) => with_own_columns(filter, &to_rename, number),
         other => Ok(Transformed::no(other)),
     })?;
     Ok(Transformed::yes(Subquery { subquery: Arc::new(plan.data), outer_ref_columns, spans }))
@@ -91,6 +64,8 @@ fn is_of_rows(filter: &Filter) -> bool {
 struct Columns {
     read: HashSet<Column>,
     given: HashSet<Column>,
+    /// The keys of columns that those conditions compare.
+    keys: HashSet<Expr>,
     /// In how many places there are such conditions.
     places: usize,
 }
@@ -109,6 +84,16 @@ impl Columns {
                 for condition in outside {
                     is_within = true;
                     self.read.extend(condition.column_refs().into_iter().cloned());
+                    if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition {
+                        let is_own_key = |side: &&Expr| {
+                            keyed_value(side).is_some()
+                                && side.any_column_refs()
+                                && !side.contains_outer()
+                                && !may_fail(side)
+                                && !side.is_volatile()
+                        };
+                        self.keys.extend([&**left, &**right].into_iter().filter(is_own_key).cloned());
+                    }
                 }
                 self.places += usize::from(is_within && !before);
             }
@@ -122,44 +107,41 @@ impl Columns {
 }
 
 /// Columns that conditions read which depend on the row around the subquery, and which might be taken for others.
-fn namesakes(plan: &LogicalPlan) -> HashSet<Column> {
+fn to_rename(plan: &LogicalPlan) -> HashSet<Expr> {
     let mut columns = Columns::default();
     columns.gather(plan);
-    let Columns { read, given, places } = columns;
+    let Columns { read, given, keys, places } = columns;
     // Of two places both may read a column that is called the same in full.
-    let is_namesake = |column: &&Column| {
+    let is_duplicate = |column: &&Column| {
         let is_taken = |other: &Column| column.name == other.name && column.relation != other.relation;
         places > 1 || read.iter().chain(&given).any(is_taken)
     };
-    read.iter().filter(is_namesake).cloned().collect()
+    let is_exists =
+        matches!(plan, LogicalPlan::Projection(list) if matches!(&list.expr[..], [Expr::Alias(only)] if only.expr.as_literal().is_some()));
+    read.iter().filter(is_duplicate).cloned().map(Expr::Column).chain(keys.into_iter().filter(|_| !is_exists)).collect()
 }
 
 /// A filter whose conditions that depend on the row around the subquery read columns of names of their own. The others come before them: the
 /// planner makes the keys of joins of them.
-fn with_own_columns(filter: Filter, namesakes: &HashSet<Column>, number: &mut usize) -> Result<Transformed<LogicalPlan>> {
+fn with_own_columns(filter: Filter, to_rename: &HashSet<Expr>, number: &mut usize) -> Result<Transformed<LogicalPlan>> {
     let (outside, inside): (Vec<Expr>, Vec<Expr>) =
         split_conjunction_owned(filter.predicate.clone()).into_iter().partition(Expr::contains_outer);
-    // In an order that is the same each time.
-    let read: BTreeSet<Column> = outside.iter().flat_map(Expr::column_refs).filter(|column| namesakes.contains(*column)).cloned().collect();
-    let outside = match conjunction(outside) {
-        Some(outside) if !read.is_empty() => outside,
-        _ => return Ok(Transformed::no(LogicalPlan::Filter(filter))),
-    };
-    let mut names: HashMap<Column, String> = HashMap::new();
-    let mut own: Vec<Expr> = vec![];
-    for column in read {
-        let name = format!("{READ}{number}");
-        *number += 1;
-        own.push(Expr::Column(column.clone()).alias(name.as_str()));
-        names.insert(column, name);
-    }
-    let outside = outside.transform_up(|expr| {
-        let name = if let Expr::Column(column) = &expr { names.get(column) } else { None };
-        Ok(match name {
-            Some(name) => Transformed::yes(Expr::Column(Column::new_unqualified(name.as_str()))),
-            None => Transformed::no(expr),
-        })
+    let Some(outside) = conjunction(outside) else { return Ok(Transformed::no(LogicalPlan::Filter(filter))) };
+    let (mut names, mut own) = (HashMap::<Expr, String>::new(), vec![]);
+    let outside = outside.transform_down(|expr| {
+        if !to_rename.contains(&expr) {
+            return Ok(Transformed::no(expr));
+        }
+        let name = names.entry(expr).or_insert_with_key(|expr| {
+            *number += 1;
+            own.push(expr.clone().alias(format!("{READ}{number}")));
+            format!("{READ}{number}")
+        });
+        Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name.as_str()))))
     })?;
+    if own.is_empty() {
+        return Ok(Transformed::no(LogicalPlan::Filter(filter)));
+    }
     let columns: Vec<Expr> = filter.input.schema().columns().into_iter().map(Expr::Column).collect();
     let mut plan = LogicalPlanBuilder::from(Arc::unwrap_or_clone(filter.input));
     if let Some(inside) = conjunction(inside) {

@@ -1,9 +1,7 @@
 //! `Engine`: the state that all sessions of a compute node share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::catalog::SchemaProvider;
 use datafusion::execution::SessionState;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnv;
@@ -51,8 +49,7 @@ pub struct Engine {
     /// What every session's state begins as: configuration, functions, rules.
     pub(crate) template: SessionState,
     pub(crate) functions: Functions,
-    /// System schemas that do not depend on the session.
-    pub(crate) system: BTreeMap<String, Arc<dyn SchemaProvider>>,
+
     /// Makes a planner for one session, which reads names from its scope.
     pub(crate) open_planner: OpenPlanner,
     pub(crate) open_callee: OpenCallee,
@@ -63,11 +60,6 @@ type OpenCallee = fn(&StatementContext) -> Result<Box<dyn RunFunctions>, SqlErro
 type OpenPlanner = fn(&Engine, &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext>;
 
 impl Engine {
-    /// Whether `pg_catalog` has a relation of that name.
-    pub(crate) fn is_system_table(&self, name: &str) -> bool {
-        crate::postgres::system_names::in_pg_catalog(name)
-    }
-
     /// A database by its name, as of the newest snapshot here. 3D000 where there is none.
     pub(crate) fn database(&self, name: &str) -> Result<Arc<DatabaseDef>, SqlError> {
         let catalog = self.client.known_view().map_or_else(|| Arc::new(Catalog::initial()), |view| view.catalog.clone());

@@ -1,26 +1,24 @@
 //! EXISTS and IN where a value is asked for: `SELECT id, EXISTS (SELECT …) FROM t`.
 //!
 //! The planner makes joins of them in a filter only. In a select list they are counts of rows, which it knows how to compute for all rows of
-//! the query around them at once. `x > ANY (SELECT …)` asks whether there is a row for which it is true, or NULL.
+//! the query around them at once.
 //!
 //! In a condition an EXISTS stays a join, which would read all rows of its query. Where these do not depend on the row around it, it gets one.
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{DFSchemaRef, Result, ScalarValue, Spans};
-use datafusion::error::DataFusionError;
+use datafusion::common::{DFSchemaRef, Result, ScalarValue};
 use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery, SetComparison, SetQuantifier};
+use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery};
 use datafusion::logical_expr::logical_plan::{Distinct, FetchType, SkipType, Subquery};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, binary_expr, lit, when};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit, when};
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::PlanWalk;
 
+use crate::lower::query::correlation::{as_subquery, outer_references};
 use crate::planner::node_expressions::{from_within, rewritten};
 
-/// The rows among which a value is looked for.
-const AMONG: &str = "quire:among";
 /// What is selected of the row that shows that there is one.
 const FOUND: &str = "quire:found";
 
@@ -39,27 +37,19 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
                 other => Ok(Transformed::no(other)),
             });
         }
-        let node = rewritten(node, |expr, inputs| match expr {
-            Expr::SetComparison(compared) => by_existence(compared, inputs).map(Transformed::yes),
-            other => Ok(Transformed::no(other)),
-        })?;
-        if !matches!(node.data, LogicalPlan::Projection(_)) {
-            return Ok(node);
+        if !matches!(node, LogicalPlan::Projection(_)) {
+            return Ok(Transformed::no(node));
         }
-        node.transform_data(|node| {
-            rewritten(node, |expr, inputs| match expr {
-                Expr::Exists(Exists { ref subquery, .. }) | Expr::InSubquery(InSubquery { ref subquery, .. })
-                    if !can_be_counted(subquery)? =>
-                {
-                    Ok(Transformed::no(expr))
-                }
-                Expr::Exists(Exists { subquery, negated }) => {
-                    let exists = some(rows_of(&subquery)?)?;
-                    Ok(Transformed::yes(if negated { !exists } else { exists }))
-                }
-                Expr::InSubquery(within) => Ok(Transformed::yes(is_among(within, inputs)?)),
-                other => Ok(Transformed::no(other)),
-            })
+        rewritten(node, |expr, inputs| match expr {
+            Expr::Exists(Exists { ref subquery, .. }) | Expr::InSubquery(InSubquery { ref subquery, .. }) if !can_be_counted(subquery)? => {
+                Ok(Transformed::no(expr))
+            }
+            Expr::Exists(Exists { subquery, negated }) => {
+                let exists = some(rows_of(&subquery)?)?;
+                Ok(Transformed::yes(if negated { !exists } else { exists }))
+            }
+            Expr::InSubquery(within) => Ok(Transformed::yes(is_among(within, inputs)?)),
+            other => Ok(Transformed::no(other)),
         })
     })?;
     Ok(changed.data)
@@ -71,7 +61,7 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
         has_expression(node, |expr| match expr {
             Expr::Exists(exists) => is_selected || is_condition(node) && is_independent(&exists.subquery),
             Expr::InSubquery(_) => is_selected,
-            other => matches!(other, Expr::SetComparison(_)),
+            _ => false,
         })
     })
 }
@@ -81,7 +71,7 @@ fn is_condition(node: &LogicalPlan) -> bool {
 }
 
 fn is_independent(subquery: &Subquery) -> bool {
-    subquery.outer_ref_columns.is_empty() && subquery.subquery.all_out_ref_exprs().is_empty()
+    subquery.outer_ref_columns.is_empty()
 }
 
 /// A sub-query that gives one row if this gives any.
@@ -135,9 +125,8 @@ fn rows_of(subquery: &Subquery) -> Result<LogicalPlan> {
 
 /// Whether a plan gives a row.
 fn some(plan: LogicalPlan) -> Result<Expr> {
-    let outer = plan.all_out_ref_exprs();
     // One row tells. Of a sub-query that depends on the row around it the planner can only count all.
-    let plan = match outer.is_empty() {
+    let plan = match outer_references(&plan)?.is_empty() {
         true => LogicalPlanBuilder::from(plan).limit(0, Some(1))?,
         false => LogicalPlanBuilder::from(plan),
     };
@@ -146,35 +135,13 @@ fn some(plan: LogicalPlan) -> Result<Expr> {
     let counted = plan.schema().columns().into_iter().map(|column| Expr::Column(column).gt(lit(0i64)));
     let counted: Vec<Expr> = counted.collect();
     let plan = LogicalPlanBuilder::from(plan).project(counted)?.build()?;
-    Ok(Expr::ScalarSubquery(Subquery { subquery: Arc::new(plan), outer_ref_columns: outer, spans: Spans::new() }))
-}
-
-/// `x > ANY (SELECT …)` and `x > ALL (SELECT …)`: true or false if that is so for some row, else unknown if it is for one.
-fn by_existence(compared: SetComparison, inputs: &[DFSchemaRef]) -> Result<Expr> {
-    let SetComparison { expr, subquery, op, quantifier } = compared;
-    let rows = apart(subquery.subquery.as_ref(), &expr)?;
-    let Some(column) = rows.schema().columns().into_iter().next().map(Expr::Column) else {
-        return Ok(Expr::SetComparison(SetComparison { expr, subquery, op, quantifier }));
-    };
-    let holds = binary_expr(from_within(*expr, inputs)?, op, column);
-    let (decides, answer) = match quantifier {
-        SetQuantifier::Any => (holds.clone().is_true(), true),
-        SetQuantifier::All => (holds.clone().is_false(), false),
-    };
-    let exists = |filter: Expr| {
-        let plan = LogicalPlanBuilder::from(rows.clone()).filter(filter)?.build()?;
-        let outer_ref_columns = plan.all_out_ref_exprs();
-        let subquery = Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: Spans::new() };
-        Ok::<_, DataFusionError>(Expr::Exists(Exists { subquery, negated: false }))
-    };
-    let unknown = Expr::Literal(ScalarValue::Boolean(None), None);
-    when(exists(decides)?, lit(answer)).when(exists(holds.is_null())?, unknown).otherwise(lit(!answer))
+    as_subquery(plan).map(Expr::ScalarSubquery)
 }
 
 /// `x IN (SELECT …)`: unknown when nothing is equal, but x or one of the values is NULL.
 fn is_among(within: InSubquery, inputs: &[DFSchemaRef]) -> Result<Expr> {
     let InSubquery { expr, subquery, negated } = within;
-    let rows = apart(subquery.subquery.as_ref(), &expr)?;
+    let rows = subquery.subquery.as_ref().clone();
     let Some(column) = rows.schema().columns().into_iter().next().map(Expr::Column) else {
         return Ok(Expr::InSubquery(InSubquery { expr, subquery, negated }));
     };
@@ -185,14 +152,4 @@ fn is_among(within: InSubquery, inputs: &[DFSchemaRef]) -> Result<Expr> {
     let among =
         when(equal, lit(true)).when(!some(rows.clone())?, lit(false)).when(expr.is_null().or(null), unknown).otherwise(lit(false))?;
     Ok(if negated { !among } else { among })
-}
-
-/// A sub-query's rows, under a name of their own where a column of theirs has that of one that `expr` reads outside: `rank IN (SELECT rank FROM
-/// node)` in a query from node. As a join's condition the planner would take the two for one, which equals itself.
-fn apart(rows: &LogicalPlan, expr: &Expr) -> Result<LogicalPlan> {
-    let outside = expr.column_refs();
-    match rows.schema().columns().iter().any(|column| outside.contains(column)) {
-        true => LogicalPlanBuilder::from(rows.clone()).alias(AMONG)?.build(),
-        false => Ok(rows.clone()),
-    }
 }

@@ -7,6 +7,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Between, BinaryExpr, Expr, Filter, LogicalPlan, Operator};
 use quire_optimizer::Estimator;
 
+use crate::planner::node_expressions::keyed_value;
 use crate::table::provider::Manifests;
 
 /// So many pairs are looked at in less time than a run by itself takes to begin.
@@ -45,7 +46,7 @@ fn has_many_values(own: &Expr, rows: &LogicalPlan) -> bool {
 }
 
 fn uncast(expr: &Expr) -> &Expr {
-    if let Expr::Cast(cast) = expr { &cast.expr } else { expr }
+    if let Expr::Cast(cast) = expr { &cast.expr } else { keyed_value(expr).map_or(expr, uncast) }
 }
 
 /// `own op given`: something of the subquery's row, and something of the row around it.

@@ -14,12 +14,15 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_optimizer::{contains_expression, is_advisory};
-use quire_types::{FunctionDef, RoleId, TableDef, TriggerDef};
+use quire_types::{FunctionDef, RoleId, SqlType, TableDef, TriggerDef};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::Notice;
-use crate::names::user_function::{FunctionCall, Served, UserFunction};
+use crate::base::wire_values::as_stored;
+use crate::lower::user_functions::UserFunction;
+use crate::names::user_function::{FunctionCall, Served};
+use crate::planner::binding::Bound;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -53,7 +56,7 @@ pub(crate) trait RunFunctions: Send + Sync {
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(ArrayRef, Transaction), SqlError>>;
 
-    /// Likewise.
+    /// Like `run_function`, for the function of a trigger.
     fn run_trigger(
         &mut self,
         fired: FiredTrigger,
@@ -112,6 +115,22 @@ impl StatementContext {
         Ok((plan, self.with_functions(served, rows, transaction).await?))
     }
 
+    /// Admits and evaluates a `SELECT values`: the arguments of CALL or of EXECUTE.
+    pub(crate) async fn evaluate_arguments(&mut self, bound: Bound, transaction: &mut Transaction) -> Result<Vec<ArrayRef>, SqlError> {
+        self.admit(&bound, transaction).await?;
+        let query = bound.into_query()?;
+        let types: Vec<SqlType> =
+            query.columns.iter().map(|column| column.ty.plain().sql_type(transaction.catalog()).unwrap_or(SqlType::Text)).collect();
+        if types.is_empty() {
+            return Ok(vec![]);
+        }
+        let planned = query::plan(&self.context, &self.cell, query).await?;
+        let (_, mut rows) = self.start(&planned, transaction).await?;
+        let row = rows.next().await.ok_or_else(|| SqlError::internal("arguments have no row"))?.map_err(datafusion_error)?;
+        let home = self.statement_home();
+        row.columns().iter().zip(types).map(|(value, ty)| as_stored(value, ty, &home)).collect()
+    }
+
     /// Before a plan starts that calls functions for the session to run: a part of it may run at once.
     pub(crate) fn serve_calls(&self, query: &Query) -> Option<Served> {
         calls_functions(&query.plan).then(|| self.cell.calls.serve())
@@ -157,7 +176,7 @@ impl StatementContext {
         Ok(given)
     }
 
-    /// Runs the function of a trigger likewise.
+    /// Runs the function of a trigger in a transaction.
     pub(crate) async fn call_trigger(&mut self, fired: FiredTrigger, transaction: &mut Transaction) -> Result<Triggered, SqlError> {
         let (mut callee, acting, own) = (self.callee()?, *self.cell.acting.lock(), transaction.lend());
         let ran = callee.run_trigger(fired, acting, own).await;

@@ -15,11 +15,11 @@ use quire_optimizer::contains_expression;
 use quire_walk::Walk;
 
 use crate::execution::task_context::task_context;
+use crate::lower::query::correlation::subquery_of;
 use crate::planner::many_runs::table_of_runs;
-use crate::planner::node_expressions::subquery_of;
-use crate::planner::per_row_subqueries::{analyzed, is_call, of_resolved};
+use crate::planner::passes;
+use crate::planner::per_row_subqueries::{is_call, of_resolved};
 use crate::planner::runs_at_once::{RUN, outer_name};
-use crate::planner::{correlated_columns, scalar_subqueries};
 
 /// A join computes what the subquery selects for all rows of the catalog. For fewer rows than these that costs more than a run for each.
 const ROWS_MIN: usize = 100;
@@ -67,7 +67,7 @@ async fn joined(
         .project([value.alias("quire:value"), column(RUN)])?
         .sort([column(RUN).sort(true, false)])?
         .build()?;
-    let plan = analyzed(session, scalar_subqueries::apply(correlated_columns::apply(plan)?)?, &Weak::new())?;
+    let plan = passes::joins_or_calls(plan, &Weak::new())?;
     if contains_expression(&plan, is_call)? {
         return Ok(None);
     }

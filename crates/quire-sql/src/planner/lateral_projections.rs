@@ -1,12 +1,12 @@
 //! `FROM t, unnest(t.a)`: a lateral subquery that reads nothing but the row beside it is computed as columns of that row, not run once per
 //! row.
 
+use crate::lower::query::correlation::expr_has_subquery;
+
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_walk::Walk;
-
-use crate::planner::node_expressions::expr_has_subquery;
 
 /// The rows of `left`, each beside those that `plan` makes of it, with the columns of both; `None` where `plan` reads more than that row.
 pub(crate) fn rows_beside(left: &LogicalPlan, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {

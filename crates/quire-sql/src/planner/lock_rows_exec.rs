@@ -25,13 +25,13 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::future::{BoxFuture, ready};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use quire_binder::tree::LockWait;
 use quire_functions::functions::sql_error;
 use quire_types::{TableId, bytes_of_rows};
 
 use crate::SqlError;
 use crate::execution::guarded_operators::union_order;
-use crate::planner::lock_rows::LockRows;
-use crate::syntax::tokens_locking::LockWait;
+use crate::lower::query::lock_rows::LockRows;
 use crate::table::scan_exec::begin_scans;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::row_handles::{RowHandle, RowLocker};

@@ -18,9 +18,9 @@ use quire_optimizer::contains_expression;
 use quire_walk::PlanWalk;
 
 use crate::execution::task_context::task_context;
-use crate::planner::node_expressions::subquery_of;
-use crate::planner::outer_references::outer_references;
-use crate::planner::per_row_subqueries::{analyzed, is_call, of_resolved};
+use crate::lower::query::correlation::{outer_references, subquery_of};
+use crate::planner::passes;
+use crate::planner::per_row_subqueries::{is_call, of_resolved};
 use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::runs_at_once::{AtOnce, RUN, outer_name};
 
@@ -33,7 +33,7 @@ pub(super) const ROWS_PER_RUN: u64 = 10_000;
 
 /// Whether so many runs are worth the attempt, which `are_planned` each when they are made one by one.
 pub(super) fn is_worth_it(subquery: &LogicalPlan, runs: usize, are_planned: bool) -> Result<bool> {
-    let has_query = |expr: &Expr| subquery_of(expr).is_some() || matches!(expr, Expr::SetComparison(_)) || is_call(expr);
+    let has_query = |expr: &Expr| subquery_of(expr).is_some() || is_call(expr);
     Ok(runs >= if are_planned { RUNS_MIN } else { UNPLANNED_RUNS_MIN }
         && rows_of_tables(subquery)?.is_some_and(|rows| rows / ROWS_PER_RUN < runs as u64)
         && !contains_expression(subquery, has_query)?)
@@ -82,7 +82,7 @@ async fn at_once(session: &SessionState, subquery: &LogicalPlan, outer: Vec<Arra
     let runs = AtOnce::new(runs.project(unqualified)?.build()?, &columns);
     let Some(plan) = (if any_row { runs.any_row(subquery)? } else { runs.rows(subquery)? }) else { return Ok(None) };
 
-    let (operators, _) = Box::pin(of_resolved(session, &analyzed(session, plan, &Weak::new())?)).await?;
+    let (operators, _) = Box::pin(of_resolved(session, &passes::before_run(plan, &Weak::new())?)).await?;
     let schema = operators.schema();
     let mut rows = concat_batches(&schema, &collect(operators, task_context(session)).await?)?;
     let numbers = rows.column(rows.num_columns() - 1).as_primitive::<UInt64Type>().values().clone();

@@ -1,12 +1,13 @@
-//! The expressions of a plan's nodes: changed one by one, and which have sub-queries. And the queries of a set operation.
+//! Rewrites the expressions of a plan's node.
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, Result};
-use datafusion::logical_expr::expr::{Exists, InList, InSubquery};
+use datafusion::common::{DFSchemaRef, Result};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Aggregate, BinaryExpr, Case, Expr, Join, LogicalPlan, Operator, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
+use quire_functions::functions::{CANONICAL, KEY, REPRESENT};
 use quire_walk::{PlanWalk, Walk};
 
 /// A node with its expressions changed and its columns' names kept.
@@ -27,48 +28,6 @@ pub(crate) fn rewritten(
     if changed.transformed { changed.map_data(LogicalPlan::recompute_schema) } else { Ok(changed) }
 }
 
-/// Columns that a select list may pass on: the number of a grouping set is gone when `grouping()` has been planned.
-pub(super) fn lasting_columns(schema: &DFSchema) -> impl Iterator<Item = Column> {
-    schema.columns().into_iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID)
-}
-
-pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
-    match expr {
-        Expr::ScalarSubquery(subquery) | Expr::Exists(Exists { subquery, .. }) | Expr::InSubquery(InSubquery { subquery, .. }) => {
-            Some(subquery)
-        }
-        _ => None,
-    }
-}
-
-/// Whether a sub-query of the expression passes the test.
-pub(crate) fn expr_has_subquery(expr: &Expr, test: &dyn Fn(&Subquery) -> bool) -> bool {
-    expr.exists(|expr| Ok(subquery_of(expr).is_some_and(test))).unwrap_or(false)
-}
-
-/// The values of which an expression gives one. The planner keeps no more of their type than Arrow's.
-pub(super) fn chosen(expr: &Expr) -> Vec<&Expr> {
-    match expr {
-        Expr::Case(case) => case.when_then_expr.iter().map(|(_, result)| result.as_ref()).chain(case.else_expr.as_deref()).collect(),
-        Expr::ScalarFunction(call) if call.func.name() == "coalesce" => call.args.iter().collect(),
-        Expr::ScalarFunction(call) if call.func.name() == "nullif" => call.args.iter().take(1).collect(),
-        _ => vec![],
-    }
-}
-
-/// What is compared with each other where that is not said by an operator.
-pub(super) fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
-    match expr {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom, right }) => vec![left, right],
-        Expr::InList(InList { expr, list, .. }) => std::iter::once(expr.as_mut()).chain(list).collect(),
-        Expr::Case(Case { expr: Some(operand), when_then_expr, .. }) => {
-            std::iter::once(operand.as_mut()).chain(when_then_expr.iter_mut().map(|(value, _)| value.as_mut())).collect()
-        }
-        Expr::ScalarFunction(call) if matches!(call.func.name(), "nullif" | "greatest" | "least") => call.args.iter_mut().collect(),
-        _ => vec![],
-    }
-}
-
 /// A subquery with another plan; any other expression as it is.
 pub(super) fn with_plan(expr: Expr, change: impl Fn(LogicalPlan) -> Result<Transformed<LogicalPlan>>) -> Result<Transformed<Expr>> {
     let within = |subquery: &Subquery| {
@@ -80,22 +39,6 @@ pub(super) fn with_plan(expr: Expr, change: impl Fn(LogicalPlan) -> Result<Trans
         Expr::InSubquery(of) => within(&of.subquery)?.update_data(|subquery| Expr::InSubquery(InSubquery { subquery, ..of })),
         other => Transformed::no(other),
     })
-}
-
-/// Whether a join stands for INTERSECT or EXCEPT.
-pub(super) fn is_set_operation(join: &Join) -> bool {
-    matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)
-        && join.null_equality == NullEquality::NullEqualsNull
-        && join.on.len() == join.left.schema().fields().len()
-}
-
-/// The queries of a UNION, INTERSECT or EXCEPT; none of any other node.
-pub(super) fn queries_of(node: &LogicalPlan) -> Vec<&LogicalPlan> {
-    match node {
-        LogicalPlan::Union(union) => union.inputs.iter().map(AsRef::as_ref).collect(),
-        LogicalPlan::Join(join) if is_set_operation(join) => vec![&join.left, &join.right],
-        _ => vec![],
-    }
 }
 
 /// An expression of the query around a sub-query, as it is within it.
@@ -111,4 +54,10 @@ pub(super) fn from_within(expr: Expr, inputs: &[DFSchemaRef]) -> Result<Expr> {
         other => Ok(Transformed::no(other)),
     })?;
     Ok(outer.data)
+}
+
+/// The value whose key an expression is; see `lower::keys`.
+pub(super) fn keyed_value(expr: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    call.args.first().filter(|_| [KEY, CANONICAL, REPRESENT, "quire_jsonb_key"].contains(&call.name()))
 }

@@ -13,11 +13,9 @@
 
 mod failing;
 
-use std::sync::Arc;
-
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, JoinType, Result};
-use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Subquery};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
@@ -26,12 +24,12 @@ use quire_optimizer::{contains_node, has_expression, varies};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
-use crate::planner::lock_rows::locks_rows;
+use crate::lower::query::correlation::plan_varies;
+use crate::lower::query::lock_rows::locks_rows;
 use crate::planner::node_expressions::{rewritten, with_plan};
 use crate::planner::not_decorrelated::failing::{Asked, behind_correlation, fails_on_other_rows};
 use crate::planner::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
 use crate::planner::scalar_subqueries::has_a_row;
-use crate::planner::volatile_values::plan_varies;
 
 /// The plan with calls or constants for such subqueries.
 pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
@@ -43,7 +41,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
             && is_lateral_misread(join)
         {
             let refused = || sql_error(SqlError::unsupported("a sub-query in the condition of this LATERAL join"));
-            return lateral_on_condition(join, state, &Ok)?.map(Transformed::yes).ok_or_else(refused);
+            return lateral_on_condition(join, state)?.map(Transformed::yes).ok_or_else(refused);
         }
         let is_filter = matches!(node, LogicalPlan::Filter(_));
         let certain = rewritten(node, |expr, around| match expr {
@@ -52,11 +50,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
                 as_call(expr, state)
             }
             Expr::Exists(_) | Expr::InSubquery(_) if is_filter => with_plan(expr, behind_correlation),
-            Expr::SetComparison(compared) if is_filter => {
-                let guarded = behind_correlation(compared.subquery.subquery.as_ref().clone())?;
-                let subquery = guarded.update_data(|plan| compared.subquery.with_plan(Arc::new(plan)));
-                Ok(subquery.update_data(|subquery| Expr::SetComparison(SetComparison { subquery, ..compared })))
-            }
+
             other => Ok(Transformed::no(other)),
         })?;
         certain.transform_data(|node| match node {
@@ -81,7 +75,7 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
         let has_one = |expr: &Expr| match expr {
             Expr::Exists(exists) => is_certain(exists),
             Expr::ScalarSubquery(subquery) => is_value_misread(subquery),
-            Expr::SetComparison(compared) => fails_on_other_rows(&compared.subquery.subquery, Asked::In),
+
             _ => false,
         };
         Ok(is_one || has_expression(node, has_one)?)
@@ -257,7 +251,7 @@ fn gathers(plan: &LogicalPlan, of_values: bool) -> bool {
             (of_values && projection.expr.iter().any(Expr::contains_outer)) || gathers(&projection.input, of_values)
         }
         LogicalPlan::SubqueryAlias(alias) => gathers(&alias.input, of_values),
-        LogicalPlan::Filter(filter) => gathers(&filter.input, of_values),
+        LogicalPlan::Filter(filter) => gathers(&filter.input, true),
         LogicalPlan::Sort(sort) => gathers(&sort.input, of_values),
         LogicalPlan::Distinct(Distinct::All(input)) => gathers(input, of_values),
         LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
@@ -275,6 +269,9 @@ fn depends_on_choice(plan: &LogicalPlan) -> bool {
     let is_chosen = |input: &LogicalPlan| !input.all_out_ref_exprs().is_empty();
     let depends = |node: &LogicalPlan| match node {
         LogicalPlan::Window(window) => is_chosen(&window.input),
+        LogicalPlan::Unnest(unnest) => {
+            unnest.input.exists(|node| Ok(matches!(node, LogicalPlan::Filter(_)) && node.contains_outer_reference())).unwrap_or(true)
+        }
         LogicalPlan::Distinct(Distinct::On(distinct)) => is_chosen(&distinct.input),
         LogicalPlan::Aggregate(aggregate) => (aggregate.group_expr.is_empty() || has_totals(aggregate)) && is_chosen(&aggregate.input),
         LogicalPlan::Join(join) => match join.join_type {

@@ -114,7 +114,7 @@ pub(super) fn with_constants(filter: &Arc<dyn PhysicalExpr>, schema: &SchemaRef)
     Ok(changed.data)
 }
 
-fn computed(constant: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
+pub(super) fn computed(constant: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
     let one_row = RecordBatchOptions::new().with_row_count(Some(1));
     match constant.evaluate(&RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one_row)?)? {
         ColumnarValue::Scalar(value) => Ok(value),

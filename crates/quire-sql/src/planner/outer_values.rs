@@ -1,101 +1,55 @@
-//! Values that a query computes for its subqueries: see [`crate::syntax::outer_values`]. Once it is planned they are made of its columns, which
-//! a subquery can read.
+//! Puts the values of an outer row into a subquery's plan.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::FieldRef;
+use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Result, internal_err};
-use datafusion::logical_expr::expr::{ScalarFunction, SetComparison};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
-};
-use quire_optimizer::contains_expression;
-use quire_walk::{PlanWalk, Walk};
+use datafusion::common::{Column, Result};
+use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
+use datafusion::logical_expr::logical_plan::Subquery;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use quire_walk::Walk;
 
-use crate::planner::node_expressions::{from_within, rewritten};
-use crate::syntax::outer_values::{GIVEN, TAKEN};
+use crate::lower::query::correlation::as_subquery;
+use crate::planner::node_expressions::rewritten;
 
-/// The two marks, for the planner.
-pub(crate) fn marks() -> [ScalarUDF; 2] {
-    [GIVEN, TAKEN].map(|name| ScalarUDF::from(Mark { name, signature: Signature::variadic_any(Volatility::Immutable) }))
+/// What stands for a column of the query around a subquery, with its type by SQL: a json is a text otherwise.
+fn typed(value: &Expr, field: &FieldRef) -> Expr {
+    match value {
+        Expr::Literal(value, _) => Expr::Literal(value.clone(), Some(FieldMetadata::from(field.as_ref()))),
+        Expr::Placeholder(Placeholder { id, field: Some(own) }) => {
+            let metadata = field.metadata().clone().into_iter().chain(own.metadata().clone()).collect();
+            Expr::Placeholder(Placeholder::new_with_field(id.clone(), Some(Arc::new(own.as_ref().clone().with_metadata(metadata)))))
+        }
+        other => other.clone(),
+    }
 }
 
-/// The plan without them.
-pub(super) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_expression(&plan, |expr| arguments(expr, GIVEN).is_some())? {
-        return Ok(plan);
+/// A subquery's plan with values in the places of outer references.
+pub(super) fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> Result<LogicalPlan> {
+    let within = |subquery: &Subquery| as_subquery(substituted(subquery.subquery.as_ref().clone(), values)?);
+    if let LogicalPlan::Subquery(lateral) = &plan {
+        let lateral = within(lateral)?;
+        return Ok(if lateral.outer_ref_columns.is_empty() {
+            Arc::unwrap_or_clone(lateral.subquery)
+        } else {
+            LogicalPlan::Subquery(lateral)
+        });
     }
-    let changed = plan.transform_up_throughout(|node| {
-        rewritten(node, |expr, inputs| {
-            let Some([reader, given @ ..]) = arguments(&expr, GIVEN) else { return Ok(Transformed::no(expr)) };
-            let (pairs, _) = given.as_chunks::<2>();
-            let values = pairs.iter().map(|[name, value]| Ok((name.clone(), from_within(value.clone(), inputs)?)));
-            let values = values.collect::<Result<Vec<_>>>()?;
-            reader.clone().transform_up(|expr| with_values(expr, &values)).map(|reader| Transformed::yes(reader.data))
-        })
+    let node = plan.map_children(|input| substituted(input, values).map(Transformed::yes))?.data;
+    let changed = rewritten(node, |mut expr, _| {
+        match &mut expr {
+            Expr::OuterReferenceColumn(field, column) if values.contains_key(column) => {
+                return Ok(Transformed::yes(typed(&values[column], field)));
+            }
+            Expr::ScalarSubquery(subquery) | Expr::Exists(Exists { subquery, .. }) | Expr::InSubquery(InSubquery { subquery, .. }) => {
+                *subquery = within(subquery)?;
+            }
+            _ => return Ok(Transformed::no(expr)),
+        }
+        Ok(Transformed::yes(expr))
     })?;
     Ok(changed.data)
-}
-
-fn arguments<'a>(expr: &'a Expr, mark: &str) -> Option<&'a [Expr]> {
-    match expr {
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == mark => Some(args),
-        _ => None,
-    }
-}
-
-/// The value that an expression takes, or its subquery with those that are taken there.
-fn with_values(mut expr: Expr, values: &[(Expr, Expr)]) -> Result<Transformed<Expr>> {
-    if let Some([_, name]) = arguments(&expr, TAKEN)
-        && let Some((_, value)) = values.iter().find(|(given, _)| given == name)
-    {
-        return Ok(Transformed::yes(value.clone()));
-    }
-    let subquery = match &mut expr {
-        Expr::ScalarSubquery(subquery) | Expr::SetComparison(SetComparison { subquery, .. }) => subquery,
-        Expr::Exists(exists) => &mut exists.subquery,
-        Expr::InSubquery(within) => &mut within.subquery,
-        _ => return Ok(Transformed::no(expr)),
-    };
-    let changed = with_values_in(subquery.subquery.as_ref().clone(), values)?;
-    if changed.transformed {
-        subquery.outer_ref_columns = changed.data.all_out_ref_exprs();
-        subquery.subquery = Arc::new(changed.data);
-    }
-    Ok(Transformed::new_transformed(expr, changed.transformed))
-}
-
-fn with_values_in(plan: LogicalPlan, values: &[(Expr, Expr)]) -> Result<Transformed<LogicalPlan>> {
-    plan.transform_up(|node| rewritten(node, |expr, _| with_values(expr, values)))
-}
-
-/// Has the type of its first argument, and is never run.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Mark {
-    name: &'static str,
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for Mark {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        internal_err!("{} is planned by its fields", self.name)
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        let Some(first) = args.arg_fields.first() else { return internal_err!("{} has an argument", self.name) };
-        Ok(Arc::new(first.as_ref().clone().with_name(self.name).with_nullable(true)))
-    }
-
-    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        internal_err!("{} was left in a plan", self.name)
-    }
 }

@@ -13,30 +13,24 @@
 use std::sync::{Arc, Weak};
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchemaRef, JoinType, Result, ScalarValue, TableReference, UnnestOptions};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, Result, ScalarValue, TableReference, UnnestOptions};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
 use datafusion::functions::core::expr_fn::get_field;
 use datafusion::logical_expr::expr::{Exists, InSubquery, ScalarFunction};
 use datafusion::logical_expr::logical_plan::{Join, Subquery, SubqueryAlias};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder};
-use datafusion::optimizer::Optimizer;
-use datafusion::optimizer::rewrite_set_comparison::RewriteSetComparison;
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, check_subquery_expr};
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::RwLock;
-use quire_optimizer::contains_node;
+use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::lower::query::correlation::{expr_has_subquery, further_out, outer_references, subquery_of};
 use crate::planner::lateral_projections::{made_name, rows_beside};
-use crate::planner::node_expressions::{expr_has_subquery, lasting_columns, rewritten, subquery_of, with_plan};
-use crate::planner::outer_references::{further_out, outer_references};
+use crate::planner::node_expressions::{rewritten, with_plan};
 use crate::planner::subquery_call::{Kind, call, runs_subquery};
-use crate::planner::{
-    chosen_subqueries, compared_constants, comparison_keys, constant_types, float_casts, infinite_parts, interval_keys, joins_by_row,
-    nested_calls, not_decorrelated, refused_subqueries, row_in_lists, time_zone_casts, type_coercion, untyped_literals, volatile_values,
-    window_distances, window_keys, window_ranges,
-};
+use crate::planner::{chosen_subqueries, nested_calls, open_values, outer_join_subqueries};
 
 /// The column that has the rows of LATERAL while they are a list.
 const LATERAL: &str = "quire:lateral";
@@ -46,52 +40,9 @@ const CALLED: &str = "quire:called";
 
 pub(crate) type State = Weak<RwLock<SessionState>>;
 
-/// What is yet to be done to a plan that goes into a call: see [`crate::planner::corrections`].
-pub(super) type Correct<'a> = &'a dyn Fn(LogicalPlan) -> Result<LogicalPlan>;
-
-/// The plan with its correlated subqueries as calls, when it reads a catalog.
-pub(super) fn apply(plan: LogicalPlan, state: &State, correct: Correct<'_>) -> Result<LogicalPlan> {
-    if !reads_catalog(&plan)? {
-        return Ok(plan);
-    }
-    everywhere(correct(plan)?, state, false)
-}
-
-/// The plan with its types resolved, and with calls for subqueries within which some subquery reads further out than the query around it, and
-/// for those that joins would misread.
-pub(crate) fn analyzed(session: &SessionState, plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
-    let analyzed = |plan| {
-        let plan = untyped_literals::apply(plan)
-            .and_then(constant_types::apply)
-            .and_then(type_coercion::apply)
-            .and_then(|plan| window_ranges::apply(plan, session.config_options().execution.time_zone.as_deref()))
-            .and_then(interval_keys::apply)
-            .and_then(window_keys::by_peers)
-            .and_then(window_distances::apply)?;
-        let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
-        let plan = compared_constants::apply(float_casts::apply(plan)?)?;
-        infinite_parts::apply(time_zone_casts::apply(row_in_lists::apply(plan)?, session.config_options())?)
-    };
-    // The planner refuses some of these before it looks for joins.
-    let correlated = has_subquery(&plan, &has_correlation).then(|| plan.clone());
-    let plan = match (analyzed(plan), correlated) {
-        (Err(error), Some(plan)) if refused_subqueries::is_refusal(&error) => {
-            // The outermost that reads a query around it: a call can be given the columns of its own query only.
-            let is_one = |subquery: &Subquery| {
-                outer_references(&subquery.subquery).is_ok_and(|read| !read.is_empty()) && refused_subqueries::has_refused_part(subquery)
-            };
-            analyzed(where_needed(plan, state, &is_one)?.data)?
-        }
-        (analyzed, _) => analyzed?,
-    };
-    // Not before: a call gives the type that is known then, and IN compares the types that both sides have then.
-    // Few queries have one within another at all.
-    let is_deep = has_subquery(&plan, &|subquery| has_subquery(&subquery.subquery, &|_| true));
-    let plan = if is_deep { where_needed(plan, state, &|subquery| is_read_past(&subquery.subquery))? } else { Transformed::no(plan) };
-    let plan = plan.transform_data(|plan| chosen_subqueries::apply(plan, state))?;
-    let plan = plan.transform_data(|plan| not_decorrelated::apply(plan, state))?;
-    let plan = if plan.transformed { analyzed(plan.data)? } else { plan.data };
-    volatile_values::apply(nested_calls::apply(plan)?)
+/// The plan with its correlated subqueries as calls, if it reads a catalog.
+pub(super) fn over_catalogs(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
+    if reads_catalog(&plan)? { everywhere(plan, state, false) } else { Ok(plan) }
 }
 
 /// With `in_conditions`, for EXISTS and IN of filters as well.
@@ -99,14 +50,19 @@ fn everywhere(plan: LogicalPlan, state: &State, in_conditions: bool) -> Result<L
     nested_calls::apply(plan.transform_up(|node| with_calls(node, state, in_conditions))?.data)
 }
 
-/// With calls for the subqueries that need one.
-fn where_needed(plan: LogicalPlan, state: &State, needs: &dyn Fn(&Subquery) -> bool) -> Result<Transformed<LogicalPlan>> {
+/// The plan with calls for the correlated subqueries that DataFusion refuses, and for those within which another subquery reads further out.
+pub(super) fn where_refused(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
     plan.transform_down(|node| {
+        if !has_expression(&node, |expr| subquery_of(expr).is_some())? {
+            return Ok(Transformed::no(node));
+        }
+        let place = node.clone();
         let changed = rewritten(node, |expr, _| {
-            if subquery_of(&expr).is_some_and(needs) {
-                return as_call(expr, state);
+            let is_refused = |plan: &LogicalPlan| is_read_past(plan) || check_subquery_expr(&place, plan, &expr).is_err();
+            match subquery_of(&expr).is_some_and(|subquery| !subquery.outer_ref_columns.is_empty() && is_refused(&subquery.subquery)) {
+                true => as_call(expr, state),
+                false => with_plan(expr, |plan| where_refused(plan, state)),
             }
-            with_plan(expr, |plan| where_needed(plan, state, needs))
         })?;
         match changed {
             Transformed { data: LogicalPlan::Filter(filter), transformed: true, .. } => calls_below(filter).map(Transformed::yes),
@@ -134,7 +90,7 @@ pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
         calls.push(expr.alias(name.as_str()));
         Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name))))
     })?;
-    let columns: Vec<Expr> = lasting_columns(filter.input.schema()).map(Expr::Column).collect();
+    let columns: Vec<Expr> = filter.input.schema().columns().into_iter().map(Expr::Column).collect();
     let mut plan = LogicalPlanBuilder::from(Arc::unwrap_or_clone(filter.input));
     if let Some(others) = conjunction(others) {
         plan = plan.filter(others)?;
@@ -147,61 +103,37 @@ pub(super) fn is_call(expr: &Expr) -> bool {
     runs_subquery(func.name())
 }
 
-/// Whether a subquery within `plan` reads columns that are not of the query it is in.
+/// Whether a subquery or a lateral item within `plan` reads a query around `plan`.
 fn is_read_past(plan: &LogicalPlan) -> bool {
     let reads_past = |node: &LogicalPlan| {
         let around: Vec<DFSchemaRef> = node.inputs().iter().map(|input| input.schema().clone()).collect();
         let is_past = |subquery: &Subquery| further_out(subquery, &around).is_ok_and(|columns| !columns.is_empty());
-        Ok(node.expressions().iter().any(|expr| expr_has_subquery(expr, &is_past)))
+        let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_subquery(join).is_some_and(|(lateral, _)| is_past(lateral)));
+        Ok(is_lateral || has_expression(node, |expr| subquery_of(expr).is_some_and(is_past))?)
     };
     plan.exists(reads_past).unwrap_or(false)
 }
 
-/// Whether the plan's own expressions have a subquery that passes the test.
-fn has_subquery(plan: &LogicalPlan, test: &dyn Fn(&Subquery) -> bool) -> bool {
-    let mut found = false;
-    let looked = plan.apply(|node| {
-        node.apply_own_expressions(|expr| {
-            found |= expr_has_subquery(expr, test);
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    });
-    looked.is_ok() && found
-}
-
-/// A physical plan of a plan whose types are resolved, and the optimized plan that it was made of; with calls, and without the latter,
-/// where the planner finds no join.
+/// A plan's operators, and its optimized form. If DataFusion finds no join for a subquery, all correlated subqueries become calls, and
+/// there is no optimized form.
 pub(crate) async fn physical_plan(
     session: &SessionState,
     plan: &LogicalPlan,
     state: &State,
 ) -> Result<(Arc<dyn ExecutionPlan>, Option<LogicalPlan>)> {
+    let with_calls =
+        || async { Ok::<_, DataFusionError>((Box::pin(of_resolved(session, &everywhere(plan.clone(), state, true)?)).await?.0, None)) };
     match Box::pin(of_resolved(session, plan)).await {
-        // Calls are to be analysed.
-        Err(error) if has_no_join(&error) => {
-            let physical = Box::pin(session.create_physical_plan(&everywhere(without_quantifiers(plan, session)?, state, true)?)).await?;
-            Ok((physical, None))
-        }
-        // All names have been found before: it was lost on the way to a join.
+        Err(error) if has_no_join(&error) => with_calls().await,
+        // The binder has found all names, so a rule has lost a column on the way to a join.
         Err(error) if is_of_planning(&error) && contains_node(plan, |node| Ok(node.contains_outer_reference()))? => {
-            let called = everywhere(without_quantifiers(plan, session)?, state, true)?;
-            Box::pin(session.create_physical_plan(&called)).await.map(|physical| (physical, None)).map_err(|_| error)
+            with_calls().await.map_err(|_| error)
         }
         planned => planned.map(|(physical, optimized)| (physical, Some(optimized))),
     }
 }
 
-/// Whether a subquery, or one within it, reads a query around it.
-fn has_correlation(subquery: &Subquery) -> bool {
-    !subquery.outer_ref_columns.is_empty() || has_subquery(&subquery.subquery, &has_correlation)
-}
-
-/// The plan with `x > ALL (SELECT …)` and its kind written with EXISTS, for which there are calls.
-fn without_quantifiers(plan: &LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
-    Optimizer::with_rules(vec![Arc::new(RewriteSetComparison::new())]).optimize(plan.clone(), session, |_, _| {})
-}
-
-/// As [`SessionState::create_physical_plan`], without an analysis that has been made.
+/// Optimizes a plan and makes its operators.
 pub(super) async fn of_resolved(session: &SessionState, plan: &LogicalPlan) -> Result<(Arc<dyn ExecutionPlan>, LogicalPlan)> {
     let optimized = session.optimizer().optimize(plan.clone(), session, |_, _| {})?;
     let physical = of_optimized(session, &optimized).await?;
@@ -210,7 +142,19 @@ pub(super) async fn of_resolved(session: &SessionState, plan: &LogicalPlan) -> R
 
 /// A physical plan of an optimized plan.
 pub(crate) async fn of_optimized(session: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-    session.query_planner().create_physical_plan(plan, session).await
+    session.query_planner().create_physical_plan(plan, session).await.or_else(|error| check_counts(session, plan).and(Err(error)))
+}
+
+/// Raises the error of a LIMIT or OFFSET that the optimizer could not compute. DataFusion only calls such a count unsupported.
+fn check_counts(session: &SessionState, plan: &LogicalPlan) -> Result<TreeNodeRecursion> {
+    plan.apply_throughout(|node| {
+        if let LogicalPlan::Limit(_) = node {
+            for count in node.expressions().into_iter().filter_map(|count| session.create_physical_expr(count, &DFSchema::empty()).ok()) {
+                open_values::computed(&count)?;
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })
 }
 
 /// Not of what a statement says, or of the values in it.
@@ -242,23 +186,6 @@ pub(super) fn reads_catalog(plan: &LogicalPlan) -> Result<bool> {
     Ok(found)
 }
 
-/// Whether there are relations in a plan, and all of them are the system's.
-pub(crate) fn reads_only_catalogs(plan: &LogicalPlan) -> Result<bool> {
-    let (mut catalogs, mut others) = (false, false);
-    plan.apply_throughout(|node| {
-        // What has no schema is a recursive query, as it reads itself.
-        if let LogicalPlan::TableScan(scan) = node
-            && let Some(schema) = scan.table_name.schema()
-        {
-            let is_catalog = schema == "pg_catalog" || schema == "information_schema";
-            catalogs |= is_catalog;
-            others |= !is_catalog;
-        }
-        Ok(if others { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    })?;
-    Ok(catalogs && !others)
-}
-
 /// The subquery of `LEFT, LATERAL (…)`, and its name.
 pub(crate) fn lateral_subquery(join: &Join) -> Option<(&Subquery, Option<&TableReference>)> {
     match join.right.as_ref() {
@@ -272,7 +199,7 @@ pub(crate) fn lateral_subquery(join: &Join) -> Option<(&Subquery, Option<&TableR
 }
 
 /// `LEFT, LATERAL (…)`: the rows for each row of the left side as a list, which is taken apart again; or the left side's rows with what is made of them.
-pub(super) fn lateral(join: &Join, state: &State, correct: Correct<'_>) -> Result<Option<LogicalPlan>> {
+pub(super) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
     let Some((subquery, alias)) = lateral_subquery(join) else { return Ok(None) };
     let filter = join.filter.as_ref().filter(|filter| !matches!(filter, Expr::Literal(ScalarValue::Boolean(Some(true)), _)));
     let keeps_all = match join.join_type {
@@ -292,11 +219,11 @@ pub(super) fn lateral(join: &Join, state: &State, correct: Correct<'_>) -> Resul
         let plan = LogicalPlanBuilder::from(rows).project(left.into_iter().chain(columns))?;
         return where_true(plan, filter)?.build().map(Some);
     }
-    let subquery = subquery.with_plan(Arc::new(correct(subquery.subquery.as_ref().clone())?));
+
     // Not all that it reads need be of the left side.
     let mut further = outer_references(&subquery.subquery)?;
     further.retain(|(_, column)| !join.left.schema().has_column(column));
-    let rows = call(Kind::Rows { keeps_all }, &subquery, None, state)?.transform_up(|expr| {
+    let rows = call(Kind::Rows { keeps_all }, subquery, None, state)?.transform_up(|expr| {
         Ok(match further.iter().find(|(_, column)| expr.try_as_col() == Some(column)) {
             Some((field, column)) => Transformed::yes(Expr::OuterReferenceColumn(field.clone(), column.clone())),
             None => Transformed::no(expr),
@@ -316,17 +243,17 @@ pub(super) fn lateral(join: &Join, state: &State, correct: Correct<'_>) -> Resul
     where_true(plan, filter)?.build().map(Some)
 }
 
-/// Likewise of `LEFT JOIN LATERAL (…) ON condition`, where the planner has no join for it: the condition goes into the subquery.
-pub(super) fn lateral_on_condition(join: &Join, state: &State, correct: Correct<'_>) -> Result<Option<LogicalPlan>> {
+/// [`lateral`] for `LEFT JOIN LATERAL (…) ON condition`, where the planner has no join for it: the condition goes into the subquery.
+pub(super) fn lateral_on_condition(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
     let Some((subquery, alias)) = lateral_subquery(join).filter(|_| join.join_type == JoinType::Left) else {
-        return lateral(join, state, correct);
+        return lateral(join, state);
     };
     let equal = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
-    let Some(condition) = conjunction(equal.chain(join.filter.clone())) else { return lateral(join, state, correct) };
+    let Some(condition) = conjunction(equal.chain(join.filter.clone())) else { return lateral(join, state) };
     if expr_has_subquery(&condition, &|_| true) {
         let rows = LogicalPlanBuilder::from(subquery.subquery.clone());
         let rows = if let Some(alias) = alias { rows.alias(alias.clone())? } else { rows };
-        return joins_by_row::outer_join([&join.left, &rows.build()?], JoinType::Left, &condition, state, correct).map(Some);
+        return outer_join_subqueries::outer_join([&join.left, &rows.build()?], JoinType::Left, &condition, state).map(Some);
     }
     let inner = subquery.subquery.schema().columns();
     let condition = condition.transform_up(|expr| {
@@ -341,7 +268,7 @@ pub(super) fn lateral_on_condition(join: &Join, state: &State, correct: Correct<
     if let Some(alias) = alias {
         right = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(right), alias.clone())?);
     }
-    lateral(&Join { right: Arc::new(right), on: vec![], filter: None, ..join.clone() }, state, correct)
+    lateral(&Join { right: Arc::new(right), on: vec![], filter: None, ..join.clone() }, state)
 }
 
 fn where_true(plan: LogicalPlanBuilder, filter: Option<&Expr>) -> Result<LogicalPlanBuilder> {
@@ -353,7 +280,7 @@ fn where_true(plan: LogicalPlanBuilder, filter: Option<&Expr>) -> Result<Logical
 
 fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<Transformed<LogicalPlan>> {
     if let LogicalPlan::Join(join) = &node
-        && let Some(plan) = if in_conditions { lateral_on_condition(join, state, &Ok)? } else { lateral(join, state, &Ok)? }
+        && let Some(plan) = if in_conditions { lateral_on_condition(join, state)? } else { lateral(join, state)? }
     {
         return Ok(Transformed::yes(plan));
     }
@@ -401,8 +328,7 @@ pub(crate) fn as_call(expr: Expr, state: &State) -> Result<Transformed<Expr>> {
             Transformed::yes(call(Kind::Value, &subquery, None, state)?)
         }
         Expr::Exists(Exists { subquery, negated }) => Transformed::yes(call(Kind::Exists { negated }, &subquery, None, state)?),
-        Expr::InSubquery(within) => {
-            let InSubquery { subquery, negated, expr } = comparison_keys::among_keys(within)?;
+        Expr::InSubquery(InSubquery { subquery, negated, expr }) => {
             Transformed::yes(call(Kind::In { negated }, &subquery, Some(*expr), state)?)
         }
         Expr::Case(case) => chosen_subqueries::in_case(case)?,

@@ -1,13 +1,12 @@
 //! Cached query plans, shared by all sessions of a node.
 //!
 //! Applications send the same few queries, and planning a join of six tables may take longer than running it. An optimized plan is kept
-//! when its query comes for the second time. It is found by the syntax tree, without the literals in conditions if the plan holds for any
+//! when its query comes for the second time. It is found by the bound tree, without the literals in conditions if the plan holds for any
 //! of them ([`open`]); parameters count as literals. A plan is used while its tables have the same definitions, for sessions with the same
 //! settings, and while the tables, and the share of rows that the query selects, have about the same size: a change would not make it
 //! wrong, but perhaps slow. Each run puts in the tables at the statement's snapshot. `plan_cache_mode = force_custom_plan` turns the cache
 //! off.
 
-pub(crate) mod descriptions;
 mod literals;
 mod open;
 mod operators;
@@ -27,24 +26,25 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast::Statement;
 use foyer::{Cache, CacheBuilder, LruConfig};
+use quire_binder::tree;
 use quire_functions::functions::CAST;
 use quire_kit::{cancel, threads};
 use quire_optimizer::Estimator;
-use quire_types::{TableId, UserTypes};
+use quire_types::{TableDef, TableId, UserTypes};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
+use crate::base::constants;
 use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
 use crate::base::settings::{InForce, Planning};
+use crate::lower::Lowering;
 use crate::planner::per_row_subqueries::of_optimized;
-use crate::planner::plan_cache::descriptions::Descriptions;
 use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;
 use crate::planner::plan_cache::plan_tables::{table_of, with_tables};
-use crate::planner::plan_cache::statement_key::{Asked, COLUMN_BYTES, Named, bytes_of, named};
+use crate::planner::plan_cache::statement_key::{COLUMN_BYTES, PlanKey, cacheable_bytes, is_in, shared_tables};
 use crate::planner::query::{self, Planned, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::table::permits::Purpose;
@@ -63,7 +63,6 @@ pub(crate) struct Plans {
     /// By a statement's shape; by its literals, too, where a shape has no plan for all.
     entries: Cache<u64, Entry>,
     hasher: RandomState,
-    descriptions: Descriptions,
 }
 
 #[derive(Clone)]
@@ -72,20 +71,20 @@ enum Entry {
     Seen,
     /// No plan holds for all statements of this shape: each has its own.
     Apart,
-    Kept(Arc<Kept>),
+    Kept(Arc<CachedPlan>),
 }
 
-struct Kept {
-    asked: Asked,
+struct CachedPlan {
+    asked: PlanKey,
     /// Its tables have no rows.
     plan: OpenPlan,
     /// `None` where runs cannot have them from here.
     operators: Option<Operators>,
-    /// Likewise for several nodes, once a run was distributed. They are not weighed: few plans have them.
+    /// The operators for several nodes, once a run was distributed. They are not weighed: few plans have them.
     to_cut: OnceLock<Option<Operators>>,
     columns: Arc<Vec<OutputColumn>>,
-    tables: Vec<Named>,
-    /// Those that users define: what is computed of enums is so for these.
+    tables: Vec<Arc<TableDef>>,
+    /// The user-defined types at planning time. The plan's enum order depends on them.
     types: Arc<UserTypes>,
     scans: Vec<Scanned>,
 }
@@ -131,7 +130,7 @@ impl From<Planned> for Runnable {
 
 /// A run of a kept plan.
 pub(crate) struct Again {
-    kept: Arc<Kept>,
+    kept: Arc<CachedPlan>,
     /// Not the planner's whole state: a copy of that has all functions in it, and takes as long as a small query.
     config: Arc<ConfigOptions>,
     /// Of its open constants.
@@ -204,16 +203,15 @@ impl Entry {
     }
 }
 
-impl Kept {
+impl CachedPlan {
     /// The plan over the rows that are there now.
-    async fn find(self: Arc<Self>, asked: &Asked, context: &SessionContext, cell: &ScopeCell) -> Result<Found> {
+    async fn find(self: Arc<Self>, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<Found> {
         let (own, is_open) = (&self.asked, !self.plan.constants.is_empty());
-        let is_same = own.planning == asked.planning && own.shape == asked.shape && (is_open || own.literals == asked.literals);
+        let is_same = own.has_shape_of(asked) && (is_open || own.literals == asked.literals);
         let catalog = cell.get().catalog;
-        // It was made for somebody whom policies do not concern.
-        let is_hidden = |named: &Named| cell.is_restricted(&named.table);
-        let is_as_then = Arc::ptr_eq(&self.types, &catalog.types) && self.tables.iter().all(|named| named.is_in(&catalog));
-        if !is_same || !is_as_then || self.tables.iter().any(is_hidden) {
+
+        let is_as_then = Arc::ptr_eq(&self.types, &catalog.types) && self.tables.iter().all(|table| is_in(table, &catalog));
+        if !is_same || !is_as_then {
             return Ok(Found::Known);
         }
         let config = context.state_ref().read().config_options().clone();
@@ -251,23 +249,27 @@ impl Plans {
     pub(crate) fn new() -> Plans {
         let entries = CacheBuilder::new(PLANS_BYTES).with_weighter(|_: &u64, entry: &Entry| entry.bytes());
         let entries = entries.with_eviction_config(LruConfig::default()).build();
-        Plans { entries, hasher: RandomState::new(), descriptions: Descriptions::new() }
+        Plans { entries, hasher: RandomState::new() }
     }
 
     /// Forgets them all.
     pub(crate) fn clear(&self) {
         self.entries.clear();
-        self.descriptions.clear();
     }
 
-    fn asked(&self, mut statement: Statement, bytes: usize, planning: &Arc<Planning>) -> Asked {
-        let literals = literals::take(&mut statement);
-        let shape_key = self.hasher.hash_one((&statement, planning));
+    fn key(&self, mut statement: tree::Query, bytes: usize, planning: &Arc<Planning>, mut lowering: Lowering<'_>) -> PlanKey {
+        let literals = literals::take(&mut statement, &mut |expr| {
+            // An expression that fails stays in the query, which reports the error.
+            let value = lowering.evaluate(expr).ok()??.to_array().ok()?;
+            Some(constants::of_value(&value, expr.ty.sql_type(&lowering.catalog)?, &lowering.catalog))
+        });
+        let classes: Vec<_> = literals.iter().map(|literal| &literal.class).collect();
+        let shape_key = self.hasher.hash_one((&statement, classes, planning));
         let own_key = self.hasher.hash_one((shape_key, &literals));
-        Asked { shape: statement, literals, bytes, planning: planning.clone(), shape_key, own_key }
+        PlanKey { shape: statement, literals, bytes, planning: planning.clone(), shape_key, own_key }
     }
 
-    async fn find(&self, key: u64, asked: &Asked, context: &SessionContext, cell: &ScopeCell) -> Result<Found, SqlError> {
+    async fn find(&self, key: u64, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<Found, SqlError> {
         let Some(entry) = self.entries.get(&key).map(|entry| entry.value().clone()) else { return Ok(Found::Nothing) };
         match entry {
             Entry::Seen => Ok(Found::Known),
@@ -280,13 +282,13 @@ impl Plans {
     async fn keep(
         &self,
         key: u64,
-        asked: Asked,
-        (tables, types): (Vec<Named>, Arc<UserTypes>),
-        context: &SessionContext,
+        asked: PlanKey,
+        (tables, types): (Vec<Arc<TableDef>>, Arc<UserTypes>),
+        (context, cell): (&SessionContext, &Arc<ScopeCell>),
         query: &Query,
         optimized: &LogicalPlan,
     ) -> Result<()> {
-        let open = if key == asked.shape_key { opened(context, &asked, &query.plan, optimized).await } else { None };
+        let open = if key == asked.shape_key { opened(context, cell, &asked, &query.plan, optimized).await } else { None };
         let (key, mut plan) = match open {
             Some(plan) => (key, plan),
             None => {
@@ -306,7 +308,7 @@ impl Plans {
             None => None,
         };
         plan.plan = with_tables(&plan.plan, &[], |table| Some(Arc::new(table.without_rows())))?;
-        let kept = Kept {
+        let kept = CachedPlan {
             asked,
             plan,
             operators,
@@ -324,7 +326,7 @@ impl Plans {
 
 impl StatementContext {
     /// A query and how it is to run: by a plan that was kept, where it still holds.
-    pub(crate) async fn planned(&mut self, statement: Statement) -> Result<Runnable, SqlError> {
+    pub(crate) async fn planned(&mut self, statement: tree::Query) -> Result<Runnable, SqlError> {
         // What the planner was told: a function may be changing a setting just now.
         let settings = self.applied.clone().filter(|settings| settings.keeps_plans);
         let (plans, context, cell) = (self.engine.plans.clone(), self.context.clone(), self.cell.clone());
@@ -337,13 +339,13 @@ impl Plans {
         &self,
         settings: Option<Arc<InForce>>,
         context: &SessionContext,
-        cell: &ScopeCell,
-        statement: Statement,
+        cell: &Arc<ScopeCell>,
+        statement: tree::Query,
     ) -> Result<Runnable, SqlError> {
-        let Some((settings, bytes)) = settings.zip(bytes_of(&statement)) else {
-            return Ok(query::planned(context, statement).await?.into());
+        let Some((settings, bytes)) = settings.zip(cacheable_bytes(&statement)) else {
+            return Ok(query::planned(context, cell, statement).await?.into());
         };
-        let asked = self.asked(statement, bytes, &settings.planning);
+        let asked = self.key(statement, bytes, &settings.planning, Lowering::new(&context.state_ref().read(), cell));
         let (mut key, mut found) = (asked.shape_key, self.find(asked.shape_key, &asked, context, cell).await?);
         if matches!(found, Found::ForOthers) {
             (key, found) = (asked.own_key, self.find(asked.own_key, &asked, context, cell).await?);
@@ -354,16 +356,16 @@ impl Plans {
             return Ok(Runnable { query: *query, physical, origin: Origin::Kept(again) });
         }
         let moments = cell.moments.asked();
-        let planned = query::planned(context, asked.statement()).await?;
+        let planned = query::planned(context, cell, literals::put(&asked.shape, &asked.literals)).await?;
         if matches!(found, Found::Nothing) {
             self.entries.insert(key, Entry::Seen);
             self.entries.insert(asked.own_key, Entry::Seen);
         } else if let Some(optimized) = &planned.optimized
             && cell.moments.asked() == moments
             && lasts(&planned.query.plan).map_err(datafusion_error)?
-            && let Some(tables) = named(&asked.shape, &cell.get())
+            && let Some(tables) = shared_tables(&asked.shape, &cell.get())
         {
-            self.keep(key, asked, (tables, cell.catalog().types.clone()), context, &planned.query, optimized)
+            self.keep(key, asked, (tables, cell.catalog().types.clone()), (context, cell), &planned.query, optimized)
                 .await
                 .map_err(datafusion_error)?;
         }
@@ -430,17 +432,25 @@ fn volatility(expr: &Expr) -> Volatility {
 }
 
 /// The plan of a statement for any literals, if there is one.
-async fn opened(context: &SessionContext, asked: &Asked, resolved: &LogicalPlan, optimized: &LogicalPlan) -> Option<OpenPlan> {
+async fn opened(
+    context: &SessionContext,
+    cell: &Arc<ScopeCell>,
+    asked: &PlanKey,
+    resolved: &LogicalPlan,
+    optimized: &LogicalPlan,
+) -> Option<OpenPlan> {
     let (statement, others) = open::stand_in(asked)?;
-    // It may fail where the statement did not: a text is no value beside a column of some type.
-    let stand_in = crate::planner::query::plan_shown(context, statement).await.ok()?;
+    // A stand-in may be refused where the literal was not. The plan then stays closed.
+    let stand_in = query::plan(context, cell, statement).await.ok()?;
     open::opened(context, asked, (stand_in.plan, &others), resolved, optimized)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{bytes_of, is_about};
-    use crate::syntax::parse;
+    use quire_binder::Type;
+    use quire_binder::tree::{Body, Expr, Query};
+
+    use super::{cacheable_bytes, is_about};
 
     #[test]
     fn tables_may_grow_before_their_joins_are_ordered_anew() {
@@ -451,10 +461,12 @@ mod tests {
 
     #[test]
     fn what_is_kept_is_of_bounded_size() {
-        let bytes = |sql: &str| bytes_of(&parse::parse(sql).expect("a statement")[0]);
-        assert!(bytes("SELECT a FROM t WHERE b = 1 AND c IN ('x', 'y')").is_some_and(|bytes| bytes < 10_000));
-        assert!(bytes(&format!("SELECT a FROM t WHERE b = '{}'", "x".repeat(100_000))).is_some_and(|bytes| bytes > 100_000));
-        assert_eq!(bytes(&format!("SELECT a FROM t WHERE b = '{}'", "x".repeat(200_000))), None);
-        assert_eq!(bytes(&format!("SELECT a FROM t WHERE b IN ({}1)", "1, ".repeat(1000))), None);
+        let bytes = |count: usize, length: usize| {
+            let row = vec![Expr::text(&"x".repeat(length), Type::TEXT); count];
+            cacheable_bytes(&Query::new(Body::Values(vec![row]), vec![]))
+        };
+        assert!(bytes(3, 1).is_some_and(|bytes| bytes < 10_000));
+        assert!(bytes(1, 100_000).is_some_and(|bytes| bytes > 100_000));
+        assert_eq!((bytes(1, 200_000), bytes(2000, 1)), (None, None));
     }
 }

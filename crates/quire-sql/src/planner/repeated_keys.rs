@@ -1,4 +1,4 @@
-//! Keys that are there twice: `GROUP BY q, b.q` behind USING, or an order whose keys have become alike when they were simplified.
+//! Keys that are there twice: the optimizer may simplify two keys to one expression.
 //!
 //! DataFusion counts them once in some places and twice in others. What is repeated neither divides nor orders, so it is left out.
 

@@ -1,21 +1,16 @@
 //! Checks whether the session's role may do what a statement needs, before any part of it runs. What the check finds becomes the
 //! statement's [permits](crate::table::permits), without which no table is opened.
 
-use datafusion::sql::sqlparser::ast::{Expr, Statement};
-use quire_types::{
-    Catalog, ColumnId, FIRST_ROLE, FunctionDef, Isolation, Need, PolicyCommand, Rights, RightsTarget, RoleId, TableId, ViewRead,
-};
+use datafusion::sql::sqlparser::ast::Statement;
+use quire_binder::{Columns, Findings, Privilege};
+use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::client_error;
-use crate::names::materialized_views::query_of;
-use crate::names::required_rights::{self, Columns, Want, secrets_refusal, selected};
+use crate::names::required_rights::{self, secrets_refusal};
 use crate::names::resolver::Resolver;
-use crate::names::updatable_views::{PlainView, has_instead, role_within};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::ast::has_subquery;
-use crate::syntax::user_calls::calls_function;
 use crate::table::permits::{Checked, CheckedRight};
 use crate::transaction::earlier_rights;
 use crate::transaction::scope::ScopeCell;
@@ -33,26 +28,15 @@ const TO_CHANGE: Rights = Rights(
         | Rights::OWNERSHIP.0,
 );
 
-/// A role that wants something, at a version of the catalog.
+/// A role whose privileges are checked, at a version of the catalog.
 #[derive(Clone, Copy)]
-struct Asker<'a> {
+struct Checker<'a> {
     role: RoleId,
-    /// The session's role: within a view it is the owner who wants something, but for views that say otherwise.
-    user: RoleId,
     catalog: &'a Catalog,
     /// What others have changed since the transaction's snapshot: rights are those of now.
     latest: Option<&'a Catalog>,
     /// The catalog is that of an earlier point, of which the session may use only what `latest` still has.
     is_earlier: bool,
-    named_by: NamedBy,
-}
-
-/// The text that names a relation.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum NamedBy {
-    Statement,
-    View,
-    Policy,
 }
 
 /// The rights that a check has found.
@@ -65,27 +49,20 @@ struct Found {
 }
 
 impl ScopeCell {
-    fn asker<'a>(&self, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Asker<'a>, SqlError> {
+    fn checker<'a>(&self, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Checker<'a>, SqlError> {
         let is_earlier = self.restricted_point()?.is_some();
-        Ok(Asker { role, user: role, catalog, latest, is_earlier, named_by: NamedBy::Statement })
+        Ok(Checker { role, catalog, latest, is_earlier })
     }
 
-    /// 42501 unless `role`, to which a policy of the table applies, may read what the policy's condition reads.
-    pub(crate) fn allow_policy(&self, table: &str, condition: &Expr, reads: &[ViewRead], role: RoleId) -> Result<(), SqlError> {
-        // No policy applies to the first role: CREATE POLICY only tries the condition as that role.
-        if role == FIRST_ROLE.0 || !has_subquery(condition) && !calls_function(condition) {
-            return Ok(());
+    /// At an earlier point a policy would see other tables as they were, and so admit a role that has been shut out since.
+    fn check_policies(&self, findings: &Findings) -> Result<(), SqlError> {
+        match findings.querying_policies.first() {
+            Some(table) if self.restricted_point()?.is_some_and(|point| !self.is_imported(point)) => {
+                Err(denied(format!("permission denied for table {table}"))
+                    .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point."))
+            }
+            _ => Ok(()),
         }
-        if self.restricted_point()?.is_some_and(|point| !self.is_imported(point)) {
-            // The condition would see other tables as they were, and so admit a role that has been shut out since.
-            return Err(denied(format!("permission denied for table {table}"))
-                .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point."));
-        }
-        let (catalog, latest) = (self.catalog(), self.newest_catalog());
-        let user = self.identity()?.current;
-        let asker = Asker { user, named_by: NamedBy::Policy, ..self.asker(role, &catalog, latest.as_deref())? };
-        self.permits.add(asker.check_all(&required_rights::of_stored(condition, reads, &catalog))?.checked);
-        Ok(())
     }
 }
 
@@ -101,48 +78,67 @@ impl StatementContext {
         Ok(owns_all_views && self.cell.restricted_point()?.is_none())
     }
 
-    /// 42501 unless the session's role may run a statement whose names are resolved. Gives what the statement needs.
-    pub(crate) async fn authorize(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Vec<Want>, SqlError> {
-        let wants = match self.wants(statement) {
-            // What is wrong with the statement, the first role is told when it runs.
-            Err(_) if self.is_unchecked(self.cell.identity()?.current, transaction)? => vec![],
-            wants => wants?,
-        };
-        self.allow(&wants, transaction).await?;
-        self.selected = selected(&wants);
-        Ok(wants)
-    }
-
-    /// What a statement needs whose names are resolved, at the current scope.
-    pub(crate) fn wants(&self, statement: &Statement) -> Result<Vec<Want>, SqlError> {
-        let (path, catalog) = (self.search_path(), self.cell.catalog());
-        required_rights::wants(statement, &Resolver { catalog: &catalog, search_path: &path })
-    }
-
-    /// 42501 unless the session's role may do all that a statement wants. The statement gets its permits, and the transaction takes note of
-    /// who it is.
-    pub(crate) async fn allow(&self, wants: &[Want], transaction: &mut Transaction) -> Result<(), SqlError> {
-        let role = self.cell.identity()?.current;
+    /// Fetches the present rights and policies if the transaction's snapshot may be old. A statement is bound only after this.
+    pub(crate) async fn fetch_rights(&self, transaction: &Transaction) -> Result<(), SqlError> {
         self.cell.set_newest_catalog(None);
-        if self.is_unchecked(role, transaction)? {
-            self.cell.permits.replace(Checked { everything: true, ..Checked::default() });
-            transaction.acts_as(role, []);
+        let is_current = transaction.isolation == Isolation::ReadCommitted && transaction.as_of.is_none();
+        if is_current || self.is_unchecked(self.cell.identity()?.current, transaction)? {
             return Ok(());
         }
-        let latest = match transaction.isolation {
-            Isolation::ReadCommitted if transaction.as_of.is_none() => None,
-            // Its snapshot may be old.
-            _ => Some(self.of_database(self.engine.client.snapshot().await.map_err(client_error)?.as_ref())?.catalog.clone()),
+        let latest = self.of_database(self.engine.client.snapshot().await.map_err(client_error)?.as_ref())?.catalog.clone();
+        self.cell.set_newest_catalog(Some(latest.clone()));
+        transaction.as_of.map_or(Ok(()), |point| self.cell.check_point(point, &latest.access))
+    }
+
+    /// 42501 unless the session's role may run a DDL statement, apart from its queries. Returns what the statement needs.
+    pub(crate) async fn authorize(&self, statement: &Statement, transaction: &mut Transaction) -> Result<Vec<Privilege>, SqlError> {
+        let (path, catalog) = (self.search_path(), self.cell.catalog());
+        let privileges = match required_rights::of_statement(statement, &Resolver { catalog: &catalog, search_path: &path }) {
+            // The first role is told what is wrong with the statement when it runs.
+            Err(_) if self.is_unchecked(self.cell.identity()?.current, transaction)? => vec![],
+            privileges => privileges?,
         };
-        self.cell.set_newest_catalog(latest.clone());
-        if let (Some(point), Some(latest)) = (transaction.as_of, &latest) {
-            self.cell.check_point(point, &latest.access)?;
+        self.allow(&privileges, transaction).await?;
+        Ok(privileges)
+    }
+
+    /// 42501 unless the session's role has these privileges. They become the statement's permits.
+    pub(crate) async fn allow(&self, privileges: &[Privilege], transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.fetch_rights(transaction).await?;
+        self.check_statement(transaction, &|checker| checker.check_all(privileges)).map(|checked| self.cell.permits.replace(checked))
+    }
+
+    /// 42501 unless a statement may run that was bound after [`Self::fetch_rights`]. The statement gets its permits.
+    pub(crate) fn authorize_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.check_bound(findings, transaction).map(|checked| self.cell.permits.replace(checked))
+    }
+
+    /// Like [`Self::authorize_bound`], for a query within a statement that already has permits.
+    pub(crate) fn authorize_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.check_bound(findings, transaction).map(|checked| self.cell.permits.add(checked))
+    }
+
+    fn check_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<Checked, SqlError> {
+        let checked = self.check_statement(transaction, &|checker| checker.check_findings(findings))?;
+        self.cell.check_policies(findings).map(|()| checked)
+    }
+
+    /// Runs a check for the session's role. The transaction notes the role, and the rights that its commit needs.
+    fn check_statement(
+        &self,
+        transaction: &mut Transaction,
+        check: &dyn Fn(&Checker<'_>) -> Result<Found, SqlError>,
+    ) -> Result<Checked, SqlError> {
+        let role = self.cell.identity()?.current;
+        if self.is_unchecked(role, transaction)? {
+            transaction.acts_as(role, []);
+            return Ok(Checked { everything: true, ..Checked::default() });
         }
-        let asker = self.cell.asker(role, transaction.catalog(), latest.as_deref())?;
-        let Found { needs, checked } = asker.check_all(wants)?;
-        self.cell.permits.replace(Checked { everything: asker.is_superuser() && !asker.is_earlier, ..checked });
+        let latest = self.cell.newest_catalog();
+        let checker = self.cell.checker(role, transaction.catalog(), latest.as_deref())?;
+        let (Found { needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
         transaction.acts_as(role, needs.into_iter().filter(|need| !(need.any_of & TO_CHANGE).is_empty()));
-        Ok(())
+        Ok(Checked { everything, ..checked })
     }
 
     /// Whether the session's role may change rows of a table, as far as is known.
@@ -156,18 +152,27 @@ impl StatementContext {
             || catalog.access.grants.keys().filter(|on| of_column(on)).any(|on| catalog.allows(&Need { role, on: *on, any_of }))
     }
 
-    /// 42501 unless the session's role may do what a statement wants that is only described. The statement gets no permit.
-    pub(crate) fn allows(&self, wants: &[Want]) -> Result<(), SqlError> {
+    /// 42501 unless the session's role may do what a statement needs that is only described. The statement gets no permit.
+    pub(crate) fn allows(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
-            self.cell.asker(role, &self.cell.catalog(), None)?.check_all(wants)?;
+            self.cell.checker(role, &self.cell.catalog(), None)?.check_all(privileges)?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::allows`], for a bound statement.
+    pub(crate) fn allows_bound(&self, findings: &Findings) -> Result<(), SqlError> {
+        let role = self.cell.identity()?.current;
+        if role != FIRST_ROLE.0 {
+            self.cell.checker(role, &self.cell.catalog(), None)?.check_findings(findings)?;
         }
         Ok(())
     }
 
     /// 42501 unless the session's role has one of these rights, or is the owner.
     pub(crate) fn require(&self, on: RightsTarget, any_of: Rights, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.require_also(Want::whole(on, any_of), transaction)
+        self.require_also(Privilege::whole(on, any_of), transaction)
     }
 
     /// 42501 unless a role may lock rows of a table or a view: a locking clause needs UPDATE on a column.
@@ -175,7 +180,7 @@ impl StatementContext {
         let (mut needs, latest) = (vec![], self.cell.newest_catalog());
         if role != FIRST_ROLE.0 {
             let need = Need { role, on: RightsTarget::Relation(relation), any_of: Rights::UPDATE };
-            self.cell.asker(role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
+            self.cell.checker(role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
         }
         // The log knows no temporary relation.
         let is_stored = transaction.catalog().schema_of(relation) != Some(TEMP_SCHEMA);
@@ -184,24 +189,14 @@ impl StatementContext {
     }
 
     /// Checks what a statement finds out that it needs while it runs.
-    fn require_also(&self, want: Want, transaction: &mut Transaction) -> Result<(), SqlError> {
+    fn require_also(&self, privilege: Privilege, transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         let mut found = Found::default();
         if role != FIRST_ROLE.0 {
-            found = self.cell.asker(role, transaction.catalog(), None)?.check_all(&[want])?;
+            found = self.cell.checker(role, transaction.catalog(), None)?.check_all(&[privilege])?;
         }
         self.cell.permits.add(found.checked);
         transaction.acts_as(role, found.needs);
-        Ok(())
-    }
-
-    /// 42501 unless the session's role may fill a materialized view anew, and its owner may read what it shows.
-    pub(crate) fn require_refresh(&self, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.require(RightsTarget::Relation(table), Rights::OWNERSHIP, transaction)?;
-        let Some(query) = query_of(transaction.catalog(), table) else { return Ok(()) };
-        let mut found = Found::default();
-        self.cell.asker(self.cell.identity()?.current, transaction.catalog(), None)?.check_view(query.id, None, &mut found)?;
-        self.cell.permits.add(found.checked);
         Ok(())
     }
 
@@ -220,7 +215,7 @@ fn denied(message: String) -> SqlError {
     SqlError::new("42501", message)
 }
 
-impl Asker<'_> {
+impl Checker<'_> {
     fn allows(&self, need: &Need) -> bool {
         // What the transaction itself has made or granted is in its own catalog only.
         let of_others = self.latest.filter(|latest| latest.has_target(need.on) && latest.access.roles.contains_key(&need.role));
@@ -231,29 +226,40 @@ impl Asker<'_> {
         self.catalog.access.is_superuser(self.role) && self.latest.is_none_or(|latest| latest.access.is_superuser(self.role))
     }
 
-    fn check_all(&self, wants: &[Want]) -> Result<Found, SqlError> {
+    fn check_all(&self, privileges: &[Privilege]) -> Result<Found, SqlError> {
         let mut found = Found::default();
-        wants.iter().try_for_each(|want| self.check(want, &mut found))?;
+        privileges.iter().try_for_each(|privilege| self.check(privilege, &mut found))?;
         Ok(found)
     }
 
-    fn check(&self, want: &Want, found: &mut Found) -> Result<(), SqlError> {
-        match want {
-            Want::Secrets(name) => {
-                if let Some(refusal) = secrets_refusal(name).filter(|_| !self.is_superuser()) {
-                    return Err(refusal);
-                }
-                found.checked.secrets = true;
-                Ok(())
+    fn check_findings(&self, findings: &Findings) -> Result<Found, SqlError> {
+        let mut found = self.check_all(&findings.privileges)?;
+        for (role, refusal) in findings.system_catalogs.iter().filter_map(|(role, name)| Some((*role, secrets_refusal(name)?))) {
+            if !self.acting_as(role).is_superuser() {
+                return Err(refusal);
             }
-            Want::Right { on: RightsTarget::Relation(id), any_of, columns } => self.check_relation(*id, *any_of, columns, found),
-            Want::Right { on, any_of, columns } => {
-                self.check_right(Need { role: self.role, on: *on, any_of: *any_of }, columns, &mut found.needs)
-            }
+            found.checked.secrets = true;
+        }
+        Ok(found)
+    }
+
+    fn acting_as(&self, role: Option<RoleId>) -> Self {
+        Checker { role: role.unwrap_or(self.role), ..*self }
+    }
+
+    fn check(&self, privilege: &Privilege, found: &mut Found) -> Result<(), SqlError> {
+        let checker = self.acting_as(privilege.role);
+        let need = Need { role: checker.role, on: privilege.on, any_of: privilege.any_of };
+        match (privilege.on, privilege.role) {
+            (RightsTarget::Relation(id), _) => checker.check_relation(id, privilege, found),
+            // A view only uses the schema, so the commit has no need of it.
+            (RightsTarget::Schema(_), Some(_)) => checker.check_right(need, &privilege.columns, &mut vec![]),
+            _ => checker.check_right(need, &privilege.columns, &mut found.needs),
         }
     }
 
-    fn check_relation(&self, id: TableId, any_of: Rights, columns: &Columns, found: &mut Found) -> Result<(), SqlError> {
+    fn check_relation(&self, id: TableId, privilege: &Privilege, found: &mut Found) -> Result<(), SqlError> {
+        let (any_of, columns, is_direct) = (privilege.any_of, &privilege.columns, privilege.role.is_none());
         // A statement is told of a relation that is gone when it runs.
         let Some(schema) = self.catalog.schema_of(id) else { return Ok(()) };
         let whole = Need { role: self.role, on: RightsTarget::Relation(id), any_of };
@@ -263,7 +269,7 @@ impl Asker<'_> {
             self.check_right(whole, columns, &mut vec![])?;
         } else {
             let usage = Need { role: self.role, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
-            if self.named_by != NamedBy::Policy && !self.allows(&usage) {
+            if is_direct && !self.allows(&usage) {
                 return Err(denied(self.catalog.denial(&usage)));
             }
             if let Some(now) = self.latest.filter(|_| self.is_earlier) {
@@ -279,16 +285,8 @@ impl Asker<'_> {
             }
         }
         let assigned = listed.filter(|_| matches!(any_of, Rights::INSERT | Rights::UPDATE)).cloned();
-        found.checked.relations.push(CheckedRight {
-            relation: id,
-            rights: any_of,
-            is_direct: self.named_by == NamedBy::Statement,
-            assigned,
-        });
-        match any_of {
-            Rights::SELECT => self.check_view(id, None, found),
-            _ => self.check_changed_view(id, any_of, columns, found),
-        }
+        found.checked.relations.push(CheckedRight { relation: id, rights: any_of, is_direct, assigned });
+        Ok(())
     }
 
     /// A right on the whole, or on enough of its columns.
@@ -332,46 +330,5 @@ impl Asker<'_> {
             Columns::Whole | Columns::Each(_) => return refused(),
         }
         Ok(())
-    }
-
-    /// What is changed through a view, its owner must be allowed to change, or whoever asks.
-    fn check_changed_view(&self, id: TableId, any_of: Rights, columns: &Columns, found: &mut Found) -> Result<(), SqlError> {
-        let command = match any_of {
-            Rights::INSERT => PolicyCommand::Insert,
-            Rights::UPDATE => PolicyCommand::Update,
-            Rights::DELETE => PolicyCommand::Delete,
-            _ => return Ok(()),
-        };
-        let Some(view) = self.catalog.views.get(&id) else { return Ok(()) };
-        if has_instead(id, command, self.catalog) {
-            // The triggers of UPDATE and DELETE get the rows that the view shows.
-            return if command == PolicyCommand::Insert { Ok(()) } else { self.check_view(id, None, found) };
-        }
-        // One that takes no changes says so when it is to be changed.
-        let Ok(plain) = PlainView::of(view, self.catalog) else { return Ok(()) };
-        let below = |column: &ColumnId| {
-            let place = plain.places(self.catalog).get(column.0 as usize - 1).copied().flatten()?;
-            Some(plain.from.columns.get(place).map_or(ColumnId(place as u32 + 1), |(id, _)| *id))
-        };
-        let columns = match columns {
-            Columns::Each(columns) => Columns::Each(columns.iter().filter_map(below).collect()),
-            other => other.clone(),
-        };
-        let changer = Asker { role: role_within(view, self.user, self.catalog), named_by: NamedBy::View, ..*self };
-        changer.check_relation(plain.from.id, any_of, &columns, found)?;
-        self.check_view(id, Some(plain.from.id), found)
-    }
-
-    /// What a view reads, its owner must be allowed to, or whoever asks. The relation that is `changed` through the view needs no SELECT,
-    /// unless a subquery names it again.
-    fn check_view(&self, id: TableId, changed: Option<TableId>, found: &mut Found) -> Result<(), SqlError> {
-        let Some(view) = self.catalog.views.get(&id) else { return Ok(()) };
-        let reader = Asker { role: role_within(view, self.user, self.catalog), named_by: NamedBy::View, ..*self };
-        let mut wants = required_rights::of_view(view, self.catalog)?;
-        let is_changed = |want: &Want| matches!(want, Want::Right { on: RightsTarget::Relation(read), .. } if Some(*read) == changed);
-        if wants.iter().filter(|want| is_changed(want)).count() == 1 {
-            wants.retain(|want| !is_changed(want));
-        }
-        wants.iter().try_for_each(|want| reader.check(want, found))
     }
 }

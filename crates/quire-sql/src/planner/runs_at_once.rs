@@ -15,8 +15,8 @@ use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBu
 use quire_optimizer::{USER_FUNCTION, contains_expression};
 use quire_walk::Walk;
 
+use crate::lower::query::correlation::outer_references;
 use crate::planner::found_by_runs::{finds_few, folds};
-use crate::planner::outer_references::outer_references;
 use crate::planner::sorted_rows::sorted;
 
 /// The column that tells runs apart.

@@ -7,70 +7,32 @@
 
 use std::sync::Arc;
 
+use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchemaRef, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::logical_plan::Subquery;
-use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder};
-use quire_functions::functions::{as_document, first_row, only_value};
-use quire_optimizer::{contains_expression, contains_node, has_expression};
-use quire_types::SqlType;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use quire_functions::functions::{first_row, only_value};
+use quire_optimizer::contains_expression;
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::column_origins::table_column;
 use crate::planner::node_expressions::rewritten;
-use crate::planner::outer_references::outer_references;
 
 /// What the value is called within the subquery: by its own name it might be taken for the column that a condition pulls out of it.
 const ONLY: &str = "quire:only";
 
 /// The plan with such subqueries cut to their only row.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    cut(plan, |_| true).and_then(cut_where_chosen).and_then(by_themselves_in_joins)
+    cut(plan).and_then(cut_where_chosen)
 }
 
-/// One with a LATERAL in it counts as correlated, though it may read nothing around it, and is refused in the condition of an outer join.
-fn by_themselves_in_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let seems_correlated = |expr: &Expr| matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty());
-    let has_one = |node: &LogicalPlan| {
-        Ok(matches!(node, LogicalPlan::Join(join) if join.join_type.is_outer()) && has_expression(node, seems_correlated)?)
-    };
-    if !contains_node(&plan, has_one)? {
-        return Ok(plan);
-    }
-    let by_itself = |expr: Expr, _: &[DFSchemaRef]| match expr {
-        Expr::ScalarSubquery(subquery) if outer_references(&subquery.subquery)?.is_empty() => {
-            Ok(Transformed::yes(Expr::ScalarSubquery(Subquery { outer_ref_columns: vec![], ..subquery })))
-        }
-        other => Ok(Transformed::no(other)),
-    };
-    let changed =
-        plan.transform_up_throughout(|node| if has_one(&node)? { rewritten(node, by_itself) } else { Ok(Transformed::no(node)) })?;
-    Ok(changed.data)
-}
-
-/// Likewise, of those that read no row around them.
-pub(super) fn uncorrelated(plan: LogicalPlan) -> Result<LogicalPlan> {
-    cut(plan, |subquery| subquery.outer_ref_columns.is_empty() && is_to_be_cut(subquery))
-}
-
-fn cut(plan: LogicalPlan, is_meant: fn(&Subquery) -> bool) -> Result<LogicalPlan> {
-    let is_one = |subquery: &Subquery| is_meant(subquery) && (is_to_be_cut(subquery) || document(subquery).is_some());
-    if !contains_expression(&plan, |expr| matches!(expr, Expr::ScalarSubquery(subquery) if is_one(subquery)))? {
+fn cut(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !contains_expression(&plan, |expr| matches!(expr, Expr::ScalarSubquery(subquery) if is_to_be_cut(subquery)))? {
         return Ok(plan);
     }
     let changed = plan.transform_up_throughout(|node| {
         rewritten(node, |expr, _| match expr {
-            Expr::ScalarSubquery(subquery) if is_one(&subquery) => {
-                let ty = document(&subquery);
-                let value = if is_to_be_cut(&subquery) { only(subquery)? } else { Expr::ScalarSubquery(subquery) };
-                // What runs knows of a subquery's value no more than its Arrow type.
-                Ok(Transformed::yes(match ty {
-                    Some(ty) => as_document(value, ty),
-                    None => value,
-                }))
-            }
+            Expr::ScalarSubquery(subquery) if is_to_be_cut(&subquery) => only(subquery).map(Transformed::yes),
             other => Ok(Transformed::no(other)),
         })
     })?;
@@ -109,41 +71,29 @@ fn held_back(expr: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// The type that a subquery gives, if Arrow's does not say it. What is looked for by a uuid is found without.
-fn document(subquery: &Subquery) -> Option<SqlType> {
-    let field = subquery.subquery.schema().fields().first()?;
-    SqlType::of_field(field).filter(|ty| ty.element().unwrap_or(*ty).is_noted_in_arrays() && *ty != SqlType::Uuid)
-}
-
 /// Whether it might have several rows, or none although the planner, which goes by its column, takes it for a value that is never NULL.
 fn is_to_be_cut(subquery: &Subquery) -> bool {
     let plan = subquery.subquery.as_ref();
     let is_correlated = !subquery.outer_ref_columns.is_empty();
-    let seems_to_have_several = plan.max_rows().is_none_or(|rows| rows > 1) || compares_types(plan);
+    let seems_to_have_several = plan.max_rows().is_none_or(|rows| rows > 1);
     let may_have_several = is_correlated && seems_to_have_several && !is_aggregated(plan);
-    // An outer join may become an inner one, whose columns are never NULL again.
-    let joins_outside = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Join(join) if join.join_type.is_outer()));
-    // And what is computed may become a constant.
-    let stays_nullable = plan.schema().fields().first().is_some_and(|field| field.is_nullable())
-        && table_column(plan, 0).is_some()
-        && !plan.exists(joins_outside).unwrap_or(true);
+    let stays_nullable = plan.schema().field(0).is_nullable() && has_stored_columns(plan);
     may_have_several || !(stays_nullable || has_a_row(plan))
 }
 
-/// Whether something is compared with a column of the query around it that is of another type. The planner converts it, and does not know then
-/// that a key which is converted finds one row.
-fn compares_types(plan: &LogicalPlan) -> bool {
-    let of_types = |node: &LogicalPlan| {
-        let LogicalPlan::Filter(filter) = node else { return Ok(false) };
-        let schema = filter.input.schema();
-        Ok(split_conjunction(&filter.predicate).into_iter().any(|condition| match condition {
-            Expr::BinaryExpr(BinaryExpr { left, right, .. }) => {
-                condition.contains_outer() && left.get_type(schema).ok() != right.get_type(schema).ok()
-            }
-            _ => false,
-        }))
+/// Whether each column of a plan is a table's. The optimizer may find a computed value to be a constant, or turn an outer join into an
+/// inner one, whose columns are never NULL.
+fn has_stored_columns(plan: &LogicalPlan) -> bool {
+    let is_column =
+        |item: &Expr| matches!(item, Expr::Column(_)) || matches!(item, Expr::Alias(alias) if alias.expr.try_as_col().is_some());
+    let computes = |node: &LogicalPlan| match node {
+        LogicalPlan::Projection(list) => !list.expr.iter().all(is_column),
+        LogicalPlan::Join(join) => join.join_type.is_outer(),
+        LogicalPlan::TableScan(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => false,
+        LogicalPlan::Sort(_) | LogicalPlan::Limit(_) | LogicalPlan::Distinct(_) => false,
+        _ => true,
     };
-    plan.exists(of_types).unwrap_or(false)
+    !plan.exists(|node| Ok(computes(node))).unwrap_or(true)
 }
 
 /// Whether it has a row in any case.

@@ -6,6 +6,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, Result};
 use datafusion::logical_expr::expr::Sort as SortKey;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, SubqueryAlias};
+use quire_optimizer::is_guard;
 use quire_walk::Walk;
 
 /// What a key is called that a subquery sorts by and does not give.
@@ -15,7 +16,7 @@ const KEY: &str = "quire:sorted_by_";
 pub(super) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Option<(LogicalPlan, Vec<SortKey>)>> {
     Ok(match plan {
         LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Some((plan.clone(), sort.expr.clone())),
-        LogicalPlan::Filter(_) | LogicalPlan::Limit(_) => {
+        _ if matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Limit(_)) || is_guard(plan) => {
             let Some((input, keys)) = sorted(plan.inputs()[0], added)? else { return Ok(None) };
             Some((plan.with_new_exprs(plan.expressions(), vec![input])?, keys))
         }
@@ -71,4 +72,5 @@ fn follows_left(join: &Join) -> bool {
 /// Whether its rows are its input's, or some of them, in their order.
 pub(super) fn passes_rows_on(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Limit(_))
+        || is_guard(node)
 }

@@ -11,8 +11,7 @@ use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, LogicalP
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::node_expressions::subquery_of;
-use crate::planner::outer_references::outer_references;
+use crate::lower::query::correlation::{outer_references, subquery_of};
 use crate::planner::sorted_rows::{passes_rows_on, sorted};
 
 /// The plan with such orders written out, for its result and its limits.

@@ -6,27 +6,29 @@ use std::sync::{Arc, Weak};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Query, Statement};
 use futures::{StreamExt, TryStreamExt};
+use quire_binder::Type;
+use quire_binder::tree::{Expr, Query};
 use quire_client::View;
-use quire_types::{Need, Rights, RightsTarget, TableDef, TableId};
+use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, OutputColumn, Rows, Run};
 use crate::base::settings::{InForce, SharedSettings};
+use crate::base::wire_values::to_wire;
 use crate::names::resolver::Resolver;
-use crate::names::{inlined_calls, now_literals, resolve_names, user_types};
+use crate::names::user_types;
 use crate::planner::engine::Engine;
 use crate::planner::function_service::RunFunctions;
+use crate::planner::parameters::Parameters;
 use crate::planner::query;
 use crate::planner::statement_stats::Running;
-use crate::syntax::queries;
 use crate::transaction::cursor_rows::Cursors;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
-use crate::values::Home;
+use crate::values::TimeContext;
 
 /// What every statement needs. A session has one, and keeps to itself what statements leave alone: blocks, prepared statements.
 pub(crate) struct StatementContext {
@@ -41,8 +43,8 @@ pub(crate) struct StatementContext {
     /// What the statement under way costs.
     pub(crate) work: Running,
     pub(crate) options: SessionOptions,
-    /// The tables of which the statement under way reads columns.
-    pub(crate) selected: Vec<TableId>,
+    /// The parameters of the statement under way.
+    pub(crate) parameters: Arc<Parameters>,
     /// Rows that the UPDATE under way has taken out of a partition, as that has them: they belong to others.
     pub(crate) astray: Vec<(Arc<TableDef>, RecordBatch)>,
     /// What the parts of the statement under way leave for its end. The statement owns the queue, whose type `dml::statement_end` has.
@@ -93,7 +95,7 @@ impl StatementContext {
             notices: vec![],
             work: Running::default(),
             options,
-            selected: vec![],
+            parameters: Arc::default(),
             astray: vec![],
             end_queue: None,
             is_in_block: false,
@@ -140,60 +142,13 @@ impl StatementContext {
     }
 
     /// Where and when text of the statement under way is read.
-    pub(crate) fn statement_home(&self) -> Home<'static> {
+    pub(crate) fn statement_home(&self) -> TimeContext<'static> {
         self.home_at(self.cell.moments.transaction())
     }
 
-    pub(crate) fn home_at(&self, now: i64) -> Home<'static> {
+    pub(crate) fn home_at(&self, now: i64) -> TimeContext<'static> {
         let set = self.in_force();
-        self.cell.types.known_at(Home::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
-    }
-
-    /// The statement with its names resolved, at the current scope.
-    pub(crate) fn resolve_to_keep(&self, statement: Statement) -> Result<Statement, SqlError> {
-        let (path, catalog) = (self.search_path(), self.cell.get().catalog);
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let is_aggregate = |name: &str| self.context.state_ref().read().aggregate_functions().contains_key(name);
-        resolve_names::resolve(statement, &resolver, &|name| self.engine.is_system_table(name), &is_aggregate)
-    }
-
-    /// Likewise of one that is to run now: it has the bodies that functions have now.
-    pub(crate) fn resolve(&self, statement: Statement) -> Result<Statement, SqlError> {
-        let mut statement = self.resolve_to_keep(statement)?;
-        let catalog = self.cell.get().catalog;
-        if !catalog.functions.0.is_empty() {
-            let role = self.cell.identity()?.current;
-            let may_call = |id| {
-                catalog.allows(&Need { role, on: RightsTarget::Function(id), any_of: Rights::EXECUTE })
-                    && catalog.functions.get(id).is_some_and(|function| self.check_still_defined(function).is_ok())
-            };
-            inlined_calls::write_out(&mut statement, &Resolver { catalog: &catalog, search_path: &self.search_path() }, &may_call);
-        }
-        Ok(statement)
-    }
-
-    /// Likewise an expression of a definition, where that is no statement of the parser's.
-    pub(crate) fn resolve_expression(&self, expr: &mut Expr) -> Result<(), SqlError> {
-        let path = self.search_path();
-        let catalog = self.cell.catalog();
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        resolve_names::resolve_expression(expr, &resolver, &|name| self.engine.is_system_table(name))
-    }
-
-    /// Types with the names of users' types resolved, at the current scope.
-    pub(crate) fn types_named(&self, mut types: Vec<DataType>) -> Result<Vec<DataType>, SqlError> {
-        let path = self.search_path();
-        let catalog = self.cell.get().catalog;
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        types.iter_mut().try_for_each(|ty| user_types::resolve(ty, &resolver))?;
-        Ok(types)
-    }
-
-    /// Replaces what says `now` or the like by what it is at `home`, at the current scope.
-    pub(crate) fn settle(&self, statement: &mut Statement, home: &Home<'_>) -> Result<(), SqlError> {
-        let path = self.search_path();
-        let catalog = self.cell.get().catalog;
-        now_literals::settle(statement, home, &Resolver { catalog: &catalog, search_path: &path })
+        self.cell.types.known_at(TimeContext::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
     }
 
     /// 25001 in a transaction block, where Postgres could not let go of its locks.
@@ -205,8 +160,8 @@ impl StatementContext {
     }
 
     /// The first row of a query over the current scope.
-    pub(crate) async fn first_row(&mut self, query: Box<Query>) -> Result<Option<RecordBatch>, SqlError> {
-        let planned = query::plan(&self.context, Statement::Query(queries::first_row(query))).await?;
+    pub(crate) async fn first_row(&mut self, query: Query) -> Result<Option<RecordBatch>, SqlError> {
+        let planned = query::plan(&self.context, &self.cell, Query { limit: Some(Expr::integer(1, Type::INT8)), ..query }).await?;
         let (plan, mut rows) = query::start(&self.context, &planned).await?;
         // To look for a row that is in the way is all the work that an index takes.
         if let Some(progress) = self.cell.own_session().and_then(|session| session.progress()).filter(|progress| progress.rows_expected > 0)
@@ -223,8 +178,8 @@ impl StatementContext {
     }
 
     /// All that a query gives.
-    pub(crate) async fn all_rows(&self, query: Box<Query>) -> Result<Vec<RecordBatch>, SqlError> {
-        let planned = query::plan(&self.context, Statement::Query(query)).await?;
+    pub(crate) async fn all_rows(&self, query: Query) -> Result<Vec<RecordBatch>, SqlError> {
+        let planned = query::plan(&self.context, &self.cell, query).await?;
         let (_, rows) = query::start(&self.context, &planned).await?;
         rows.try_collect().await.map_err(datafusion_error)
     }
@@ -242,7 +197,7 @@ impl StatementContext {
         let (zone, style) = (set.planning.time_zone.clone(), set.planning.style);
         let (catalog, path) = (self.cell.catalog(), self.search_path());
         let stream = stream.map(move |batch| match batch {
-            Ok(batch) => query::to_wire(&batch, &shape, &Home::new(&*zone, 0).styled(style).with_types_of(catalog.clone())),
+            Ok(batch) => to_wire(&batch, &shape, &TimeContext::new(&*zone, 0).styled(style).with_types_of(catalog.clone())),
             Err(error) => Err(user_types::named_error(&catalog, &path, datafusion_error(error))),
         });
         let run = self.run_of(&columns);

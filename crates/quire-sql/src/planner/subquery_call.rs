@@ -32,12 +32,11 @@ use quire_types::{concatenated, with_few_buffers};
 
 use crate::SqlError;
 use crate::execution::task_context::task_context;
-use crate::planner::outer_references::outer_references;
+use crate::lower::query::correlation::{VARYING_CALL, outer_references, plan_varies};
 use crate::planner::per_row_subqueries::{State, reads_catalog};
 use crate::planner::subquery_plans::SubqueryPlans;
-use crate::planner::subquery_values::{SubqueryValues, in_one_type};
+use crate::planner::subquery_values::SubqueryValues;
 use crate::planner::unneeded_sorts::unsorted;
-use crate::planner::volatile_values::{VARYING_CALL, plan_varies};
 use crate::planner::{joined_subqueries, many_runs, open_values};
 
 /// The function that runs a subquery.
@@ -142,7 +141,7 @@ impl Kept {
             Some((_, values)) => values,
             None => self.plans.run(session, &outer, &|operators| SubqueryValues::of(operators, sought, session).boxed()).await?,
         };
-        let found = values.have(sought, negated, session)?;
+        let found = values.have(sought, negated)?;
         self.values = Some((outer, values));
         Ok(Arc::new(found))
     }
@@ -268,7 +267,7 @@ impl Apply {
                 Some((_, Some(answer))) => answer.clone(),
                 Some((given, None)) => {
                     let rows = kept.run(self.outer(given)).await?;
-                    self.answer(&kept.session, given, &rows)?
+                    self.answer(given, &rows)?
                 }
             });
         }
@@ -336,7 +335,7 @@ impl Apply {
             for given in run {
                 if !kept.answers.contains_key(given) {
                     // A part would hold the texts of all runs, and count as that much.
-                    kept.remember(given.clone(), self.answer(&kept.session, given, &rows)?.compacted());
+                    kept.remember(given.clone(), self.answer(given, &rows)?.compacted());
                 }
             }
         }
@@ -344,7 +343,7 @@ impl Apply {
     }
 
     /// What is asked of the rows of a run.
-    fn answer(&self, session: &SessionState, given: &[ScalarValue], batches: &[RecordBatch]) -> Result<ScalarValue> {
+    fn answer(&self, given: &[ScalarValue], batches: &[RecordBatch]) -> Result<ScalarValue> {
         let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
         match self.kind {
             Kind::Exists { negated } => Ok(ScalarValue::Boolean(Some((rows > 0) != negated))),
@@ -352,7 +351,7 @@ impl Apply {
                 let operand = &given[0];
                 let mut unknown = operand.is_null() && rows > 0;
                 for array in batches.iter().map(|b| b.column(0)) {
-                    let [sought, array] = in_one_type([&operand.to_array()?, array], session)?;
+                    let (sought, array) = (operand.to_array()?, cast(array, &operand.data_type())?);
                     unknown |= array.null_count() > 0;
                     let compare = make_comparator(&array, &sought, SortOptions::default())?;
                     if !operand.is_null() && (0..array.len()).any(|row| compare(row, 0).is_eq()) {

@@ -14,14 +14,14 @@ use futures::future::{BoxFuture, FutureExt};
 use quire_kit::cancel;
 use quire_optimizer::contains_node;
 
-use crate::planner::constant_types;
+use crate::lower::query::correlation::plan_varies;
 use crate::planner::many_runs::ROWS_PER_RUN;
 use crate::planner::open_values::open;
-use crate::planner::outer_references::substituted;
-use crate::planner::per_row_subqueries::{State, analyzed, apply, of_optimized, physical_plan};
+use crate::planner::outer_values::substituted;
+use crate::planner::passes;
+use crate::planner::per_row_subqueries::{State, of_optimized, physical_plan};
 use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::subquery_operators::SubqueryOperators;
-use crate::planner::volatile_values::plan_varies;
 use crate::table::scan_exec::rows_scanned;
 
 /// So many runs are planned before operators are made for all.
@@ -70,8 +70,7 @@ impl Tally {
 impl SubqueryPlans {
     /// With `any_row` one row of a run is enough.
     pub(super) fn new(subquery: &LogicalPlan, columns: &[Column], any_row: bool, state: &State) -> Result<SubqueryPlans> {
-        // While the values are still columns: as literals they would give some expressions another type than the call has.
-        let plan = LogicalPlanBuilder::from(constant_types::apply(subquery.clone())?);
+        let plan = LogicalPlanBuilder::from(subquery.clone());
         // At SERIALIZABLE a scan says what it reads when it is planned.
         let is_certified = |node: &LogicalPlan| {
             Ok(matches!(node, LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.reads.is_some())))
@@ -126,7 +125,7 @@ impl SubqueryPlans {
     }
 
     async fn open_operators(&self, session: &SessionState, outer: &[ScalarValue]) -> Result<SubqueryOperators> {
-        let plan = self.with_values(session, outer.iter().enumerate().map(|(number, value)| open(number, value)))?;
+        let plan = self.with_values(outer.iter().enumerate().map(|(number, value)| open(number, value)))?;
         let state = self.state.clone();
         SubqueryOperators::of(session, |session| async move { Ok(physical_plan(&session, &plan, &state).await?.0) }.boxed()).await
     }
@@ -135,7 +134,7 @@ impl SubqueryPlans {
         if let Some(optimized) = self.optimized.get(outer) {
             return of_optimized(session, optimized).await;
         }
-        let plan = self.with_values(session, outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
+        let plan = self.with_values(outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
         let (physical, optimized) = physical_plan(session, &plan, &self.state).await?;
         if !self.is_same_each_time && self.optimized.len() < OPTIMIZED_MAX {
             self.optimized.extend(optimized.map(|optimized| (outer.to_vec(), optimized)));
@@ -143,9 +142,9 @@ impl SubqueryPlans {
         Ok(physical)
     }
 
-    /// The subquery with values in the places of the columns around it, its types resolved.
-    fn with_values(&self, session: &SessionState, values: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
+    /// The subquery with values in the places of the columns around it.
+    fn with_values(&self, values: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
         let values = self.columns.iter().cloned().zip(values).collect();
-        analyzed(session, apply(substituted(self.plan.clone(), &values)?, &self.state, &Ok)?, &self.state)
+        passes::before_run(substituted(self.plan.clone(), &values)?, &self.state)
     }
 }

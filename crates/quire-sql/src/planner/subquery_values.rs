@@ -4,23 +4,16 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator, new_empty_array};
 use arrow::compute::{SortOptions, cast, sort_to_indices};
-use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::execution::SessionState;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::TryStreamExt;
-use quire_functions::functions::{as_compared, home_of, sql_error};
 use quire_types::{bytes_of, concatenated};
 
 use crate::execution::task_context::task_context;
-use crate::planner::type_coercion;
-use crate::values::cast_to;
 
 pub(super) struct SubqueryValues {
-    /// That of the subquery.
-    ty: DataType,
-    /// As they are compared.
     values: ArrayRef,
     /// The places of those that are not NULL, by their order.
     ascending: Vec<u32>,
@@ -31,12 +24,10 @@ impl SubqueryValues {
     /// Runs the subquery, for values of the type that `sought` has.
     pub(super) async fn of(subquery: Arc<dyn ExecutionPlan>, sought: &ArrayRef, session: &SessionState) -> Result<SubqueryValues> {
         let memory = MemoryConsumer::new("values of a subquery").register(&session.runtime_env().memory_pool);
-        let compared = |values: &ArrayRef| in_one_type([&sought.slice(0, 0), values], session).map(|[_, values]| values);
-        let ty = subquery.schema().field(0).data_type().clone();
-        let mut parts = vec![compared(&new_empty_array(&ty))?];
+        let mut parts = vec![new_empty_array(sought.data_type())];
         let mut rows = execute_stream(subquery, task_context(session))?;
         while let Some(batch) = rows.try_next().await? {
-            let values = compared(batch.column(0))?;
+            let values = cast(batch.column(0), sought.data_type())?;
             // They are put together, and sorted.
             memory.try_grow(3 * bytes_of(&values) + 2 * size_of::<u32>() * values.len())?;
             parts.push(values);
@@ -48,16 +39,16 @@ impl SubqueryValues {
             _ if values.data_type().is_nested() => by_comparisons(&values)?,
             _ => sort_to_indices(&values, None, None)?.values()[nulls..].to_vec(),
         };
-        Ok(SubqueryValues { ty, values, ascending, _memory: memory })
+        Ok(SubqueryValues { values, ascending, _memory: memory })
     }
 
     /// For each value whether it is IN them, or NOT IN.
-    pub(super) fn have(&self, sought: &ArrayRef, negated: bool, session: &SessionState) -> Result<BooleanArray> {
+    pub(super) fn have(&self, sought: &ArrayRef, negated: bool) -> Result<BooleanArray> {
         if self.ascending.is_empty() {
             return Ok(BooleanArray::from(vec![self.values.is_empty().then_some(negated); sought.len()]));
         }
-        let [sought, _] = in_one_type([sought, &new_empty_array(&self.ty)], session)?;
-        let (compare, nulls) = (make_comparator(&self.values, &sought, SortOptions::default())?, sought.logical_nulls());
+
+        let (compare, nulls) = (make_comparator(&self.values, sought, SortOptions::default())?, sought.logical_nulls());
         let answer = |row: usize| match self.ascending.binary_search_by(|at| compare(*at as usize, row)) {
             _ if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) => None,
             Ok(_) => Some(!negated),
@@ -73,17 +64,4 @@ fn by_comparisons(values: &ArrayRef) -> Result<Vec<u32>> {
     let mut places: Vec<u32> = (0..values.len()).filter(|at| values.is_valid(*at)).map(|at| at as u32).collect();
     places.sort_unstable_by(|one, other| compare(*one as usize, *other as usize));
     Ok(places)
-}
-
-/// What IN looks for, and what among, as they are compared. A call may be made before types are resolved.
-pub(super) fn in_one_type([sought, among]: [&ArrayRef; 2], session: &SessionState) -> Result<[ArrayRef; 2]> {
-    let common = type_coercion::compared_as([sought.data_type(), among.data_type()]);
-    let convert = |values: &ArrayRef| match common {
-        Some(ty) => {
-            let field = Field::new("", values.data_type().clone(), true);
-            cast_to(values, &field, ty, &home_of(session.config_options())).map_err(sql_error)
-        }
-        None => Ok(cast(values, sought.data_type())?),
-    };
-    Ok([as_compared(&convert(sought)?)?, as_compared(&convert(among)?)?])
 }

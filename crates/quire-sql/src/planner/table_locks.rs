@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use quire_binder::Privilege;
 use quire_client::{IfLocked, View};
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableId};
 
 use crate::SqlError;
-use crate::names::required_rights::Want;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
@@ -15,15 +15,15 @@ use crate::transaction::table_locks::Stage;
 
 impl StatementContext {
     /// Locks the relations that a statement reads or whose rows it changes.
-    pub(crate) async fn lock_used_tables(&self, wants: &[Want]) -> Result<(), SqlError> {
+    pub(crate) async fn lock_used_tables(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let scope = self.cell.get();
         let mut tables = vec![];
         // The stronger mode comes first, and makes the weaker one needless.
         for (rights, mode) in
             [(Rights::INSERT | Rights::UPDATE | Rights::DELETE, LockMode::RowExclusive), (Rights::SELECT, LockMode::AccessShare)]
         {
-            for want in wants {
-                if let Want::Right { on: RightsTarget::Relation(id), any_of, .. } = want
+            for privilege in privileges {
+                if let Privilege { on: RightsTarget::Relation(id), any_of, .. } = privilege
                     && !(*any_of & rights).is_empty()
                 {
                     // An INSERT locks a partition when a row goes there.

@@ -9,7 +9,7 @@ use datafusion::logical_expr::LogicalPlan;
 use quire_optimizer::is_guard;
 use quire_walk::Walk;
 
-use crate::planner::lock_rows::locks_rows;
+use crate::lower::query::lock_rows::locks_rows;
 
 /// The plan without such sorts.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -43,6 +43,8 @@ fn seen(plan: LogicalPlan, is_seen: bool) -> Result<Transformed<LogicalPlan>> {
     let sees = match &plan {
         LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Unnest(_) => is_seen,
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) => true,
+        // Lowering sorts on both sides of set-returning targets, so that each row's items keep their order.
+        LogicalPlan::Sort(sort) => matches!(sort.input.as_ref(), LogicalPlan::Unnest(_)),
         // Rows are locked in their order.
         other => locks_rows(other) || is_seen && is_guard(other),
     };

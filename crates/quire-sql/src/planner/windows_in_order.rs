@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, WindowFram
 use quire_optimizer::contains_node;
 use quire_walk::PlanWalk;
 
-use crate::planner::pg_operators::IN_ORDER;
+use crate::lower::kernels::IN_ORDER;
 use crate::planner::sorted_rows::sorted;
 
 /// Functions that go by a row's place among the others, besides the aggregates that do. The ranks are not among them: without an order all rows

@@ -3,11 +3,7 @@
 pub(crate) mod builtin_functions;
 pub(crate) mod builtin_types;
 pub(crate) mod fixed_rows;
-pub(crate) mod keywords;
 pub(crate) mod oids;
 pub(crate) mod operator_classes;
-pub(crate) mod operators;
 pub(crate) mod relations;
-pub(crate) mod signatures;
 pub(crate) mod storage_parameters;
-pub(crate) mod system_names;

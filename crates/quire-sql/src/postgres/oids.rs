@@ -62,11 +62,6 @@ pub(crate) fn row_type_oid(relation: u32) -> i64 {
     TypeId::of_rows(TableId(relation)).0.into()
 }
 
-/// The relation whose rows have that type, if one has.
-pub(crate) fn relation_of_row_type(oid: i64) -> Option<TableId> {
-    TypeId(u32::try_from(oid).ok()?).relation()
-}
-
 /// Set in no id that is handed out.
 const ABOVE_IDS: u32 = 1 << 31;
 

@@ -5,10 +5,11 @@ use std::sync::LazyLock;
 use arrow::array::{Array, AsArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
+use quire_binder::{Type, builtins};
 use quire_types::{IndexMethod, SqlType};
 
 use crate::base::builtin::{BTREE_GIST, PG_TRGM};
-use crate::postgres::{fixed_rows, operators, relations};
+use crate::postgres::{fixed_rows, relations};
 use crate::values;
 
 const TEXT: i64 = 25;
@@ -127,9 +128,9 @@ pub(crate) fn operator_oid(name: &str, ty: SqlType) -> i64 {
     operator_between(name, ty, ty).unwrap_or_default()
 }
 
-/// Likewise between values of two types, if there is one.
+/// `pg_operator.oid` of an operator between values of two types, if there is one.
 pub(crate) fn operator_between(name: &str, left: SqlType, right: SqlType) -> Option<i64> {
-    operators::oid(name, compared_as(left), compared_as(right))
+    builtins::operator(name, &[left, right].map(|ty| Type::new(compared_as(ty) as u32))).map(|operator| operator.oid.into())
 }
 
 /// The type whose operators serve one: a varchar is compared as text, a network as an address, and all arrays alike, as all enums, ranges and rows are.

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
-use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType};
+use arrow::datatypes::{Schema, SchemaRef};
+use quire_binder::{Type, builtins};
+use quire_types::{Catalog, FIELD_CATALOG_TYPE};
 
 /// A relation of `pg_catalog` or `information_schema`.
 pub(crate) struct Relation {
@@ -24,45 +25,27 @@ pub(crate) struct Column {
     pub(crate) not_null: bool,
 }
 
-impl Relation {
-    pub(crate) fn arrow(&self) -> SchemaRef {
-        let fields = self.columns.iter().map(|column| {
-            let mut metadata = HashMap::new();
-            if matches!(column.ty, "oid" | "name" | "char" | "int2vector" | "oidvector" | "regproc") {
-                metadata.insert(FIELD_CATALOG_TYPE.to_string(), column.ty.to_string());
-            }
-            let sql_type = match column.ty {
-                "oid" => Some(SqlType::Oid),
-                "_oid" | "oidvector" => Some(SqlType::Oid.array()),
-                _ => None,
-            };
-            metadata.extend(sql_type.map(|ty| (FIELD_SQL_TYPE.to_string(), ty.name())));
-            Field::new(column.name, arrow_type(column.ty), true).with_metadata(metadata)
-        });
-        Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+impl Column {
+    /// The binder has no types for the catalogs' own rows. One column is an array of those, and it is always NULL.
+    pub(crate) fn sql_type(&self) -> Type {
+        builtins::type_named(self.ty).map_or(Type::TEXT_ARRAY, |info| info.ty)
+    }
+
+    pub(crate) fn is_vector(&self) -> bool {
+        matches!(self.ty, "int2vector" | "oidvector")
     }
 }
 
-fn arrow_type(name: &str) -> DataType {
-    let list = |item: DataType| DataType::List(Arc::new(Field::new_list_field(item, true)));
-    match name {
-        // Unsigned, and half of them may be beyond an int4.
-        "oid" | "xid" => DataType::Int64,
-        "int2vector" => list(DataType::Int16),
-        "oidvector" => list(DataType::Int64),
-        "bool" => DataType::Boolean,
-        "int2" => DataType::Int16,
-        "int4" => DataType::Int32,
-        "int8" => DataType::Int64,
-        "float4" => DataType::Float32,
-        "float8" => DataType::Float64,
-        "interval" => DataType::Interval(IntervalUnit::MonthDayNano),
-        "timestamptz" => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
-        _ => match name.strip_prefix('_') {
-            Some(item) => list(arrow_type(item)),
-            None if name == "anyarray" => list(DataType::Utf8),
-            None => DataType::Utf8,
-        },
+impl Relation {
+    pub(crate) fn arrow(&self) -> SchemaRef {
+        let catalog = Catalog::default();
+        let fields = self.columns.iter().map(|column| {
+            let held = column.sql_type().sql_type(&catalog).expect("Quire holds values of all types that the catalogs have");
+            let mut field = held.computed_field(column.name);
+            field.metadata_mut().extend(column.is_vector().then(|| (FIELD_CATALOG_TYPE.to_string(), column.ty.to_string())));
+            field
+        });
+        Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }
 }
 

@@ -1,128 +1,90 @@
-//! Parse analysis: the types of a prepared statement's parameters and results.
+//! Prepares statements: the binder finds the types of their parameters and results, and nothing is planned.
 
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Statement;
-use quire_types::SqlType;
+use quire_binder::{Options, Type};
 
 use crate::SqlError;
-use crate::base::result::{OutputColumn, WireType};
+use crate::base::result::{OutputColumn, output_columns};
+use crate::base::wire_type::WireType;
+use crate::ddl::lock_waits::is_of_rows;
+use crate::dml::call_statement::{Procedure, call_in};
 use crate::dml::prepared_point::Ready;
-use crate::planner::locking_clauses::{has_locks, without_locks};
-use crate::planner::plan_cache::descriptions::Description;
-use crate::planner::query;
+use crate::lower::environment::{LiteralContext, SessionEnvironment};
+use crate::planner::binding::{Bind, Bound};
+use crate::planner::parameters::{Parameters, Sender};
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
-use crate::session::{explain, parameter_types, show};
+use crate::session::{explain, show};
 use crate::syntax::identifiers::{fold, split};
-use crate::syntax::modifying_ctes::changes_within;
 use crate::syntax::parse::Parsed;
-use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::routines::RoutineStatement;
-use crate::syntax::{bound_parameters, void_arguments};
+use crate::syntax::pg_statement::Command;
 
 impl Session {
-    /// Analyses a statement that will have that name. One without a name is run at once: what it says of `now` is of then.
-    pub(crate) async fn analyse(&mut self, name: &str, parsed: Parsed, parameters: &[Option<WireType>]) -> Result<Prepared, SqlError> {
+    /// Prepares a client's statement. `given` are the types that the client has fixed. A statement without a name runs at once, so
+    /// its literals are read when it runs.
+    pub(crate) async fn analyse(&mut self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Prepared, SqlError> {
         if let Some(name) = parsed.command.sql().and_then(|statement| self.dormant_in(statement)) {
             self.revive(&name).await?;
         }
-        if let Command::Pg(statement) = &parsed.command
-            && let PgStatement::Routine(RoutineStatement::Call { call }) = statement.as_ref()
+        if parsed.command.sql().is_some_and(|statement| is_of_rows(statement) || statement_within(statement).is_some())
+            || call_in(&parsed).is_some()
         {
             self.enter_scope().await?;
-            let (parameters, columns) = self.statement.described_call(call, &self.known_types(parameters))?;
-            return Ok(Prepared { statement: parsed, parameters, columns, ready: None, is_brief: false, wants: vec![] });
         }
-        if matches!(&parsed.command, Command::Sql(statement) if !matches!(statement.as_ref(), Statement::Prepare { .. })) {
-            self.enter_scope().await?;
-        }
-        Box::pin(self.analyse_in_scope(name, parsed, parameters)).await
+        self.analyse_in_scope(name, parsed, given)
     }
 
-    /// Likewise, in the scope that the session is in.
-    pub(crate) async fn analyse_in_scope(
-        &mut self,
-        name: &str,
-        mut parsed: Parsed,
-        parameters: &[Option<WireType>],
-    ) -> Result<Prepared, SqlError> {
-        let statement = match &mut parsed.command {
-            // The $n of a PREPARE are those of the statement within.
-            Command::Sql(statement) if !matches!(statement.as_ref(), Statement::Prepare { .. }) => statement,
-            Command::Pg(_) | Command::Sql(_) => {
-                return Ok(Prepared { statement: parsed, parameters: vec![], columns: None, ready: None, is_brief: false, wants: vec![] });
+    /// Like `analyse`, in the scope that the session is in.
+    pub(crate) fn analyse_in_scope(&self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Prepared, SqlError> {
+        let (now, catalog) = (self.now(), self.statement.cell.catalog());
+        let literals = || LiteralContext { planning: self.statement.in_force().planning.clone(), now };
+        let sender = if name.is_empty() { Sender::Client } else { Sender::Prepared(literals()) };
+        let exists = |ty: Type| {
+            ty.is_builtin() || ty.definition(&catalog).is_some() || ty.element(&catalog).is_some() || ty.attributes(&catalog).is_some()
+        };
+        let known = |ty: Type| if exists(ty) && ty.sql_type(&catalog).is_some() { ty.plain() } else { Type::UNKNOWN };
+        let prepared = self.described(parsed, Parameters::new(given.into_iter().map(known).collect(), vec![], sender))?;
+        metrics::counter!("quire_sql_descriptions_reused_total").increment(1);
+        Ok(prepared)
+    }
+
+    /// What a statement takes and returns.
+    pub(super) fn described(&self, parsed: Arc<Parsed>, given: Parameters) -> Result<Prepared, SqlError> {
+        let env = given.environment(&self.statement.cell);
+        let (mut columns, mut ready, mut is_brief) = (None, None, false);
+        let bound = match (&parsed.command, call_in(&parsed)) {
+            (Command::Sql(statement), _) if is_of_rows(statement) => {
+                let bound = inferred(&env, &given, &mut |binder| given.bind_statement(binder, statement))?;
+                columns = bound.statement.columns().map(|columns| output_columns(columns, &env.catalog));
+                if !env.has_transient_literal() {
+                    ready = Ready::of(&self.statement, &bound, columns.as_ref());
+                    is_brief = ready.is_some() && self.is_brief_as_bound(&parsed, &bound.statement);
+                }
+                Some(bound)
             }
+            (Command::Sql(statement), _) => {
+                columns = self.utility_columns(statement)?;
+                statement_within(statement).map(|inner| inferred(&env, &given, &mut |binder| binder.statement(&inner))).transpose()?
+            }
+            (_, Some(call)) => Some(inferred(&env, &given, &mut |binder| {
+                let (procedure, arguments) = Procedure::bind(binder, call, &env.catalog)?;
+                columns = procedure.columns;
+                Ok(arguments)
+            })?),
+            (_, None) => None,
         };
-        let mut parameters = self.known_types(parameters);
-        void_arguments::leave_out(statement, &mut parameters);
-        let parameters = &parameters;
-        if !name.is_empty() {
-            self.statement.settle(statement, &self.home())?;
-        }
-        let mut resolved = self.statement.resolve(bound_parameters::with_row_types(statement.as_ref().clone(), parameters))?;
-        // Its columns tell something, too.
-        let wants = self.statement.wants(&resolved)?;
-        self.statement.allows(&wants)?;
-        let locks = has_locks(&resolved);
-        without_locks(&mut resolved);
-        let description = self.description(&resolved, parameters).await?;
-        let Description { parameters, columns } = description.as_ref();
-        let ready = if locks { None } else { Ready::of(&self.statement, &resolved, parameters, columns.as_ref()) };
-        let is_brief = ready.is_some() && self.is_brief(&parsed);
-        Ok(Prepared { statement: parsed, parameters: parameters.clone(), columns: columns.clone(), ready, is_brief, wants })
-    }
-
-    /// What a statement takes and gives. Its names are resolved; `given` are the types that the client fixed.
-    async fn description(&mut self, statement: &Statement, given: &[Option<WireType>]) -> Result<Arc<Description>, SqlError> {
-        let asked = self.statement.to_describe(statement, given);
-        if let Some(known) = asked.as_ref().and_then(|asked| self.statement.described(asked)) {
-            return Ok(known);
-        }
-        self.go_where_statements_run().await;
-        let (parameters, refused) = Box::pin(parameter_types::parameter_types(self, statement, given)).await?;
-        let columns = Box::pin(self.result_columns(statement, &parameters)).await;
-        // That parameters are texts then is not the user's fault, but the constant is.
-        let columns = columns.map_err(|error| refused.unwrap_or(error))?;
-        let description = Arc::new(Description { parameters, columns });
-        if let Some(asked) = asked {
-            self.statement.keep_description(asked, &description);
-        }
-        Ok(description)
-    }
-
-    /// Types that a client says by their oids, where there are such.
-    fn known_types(&self, given: &[Option<WireType>]) -> Vec<Option<WireType>> {
-        let types = self.statement.cell.types.get();
-        // The door takes all of them for enums.
-        let known = |ty: WireType| match ty {
-            WireType::Scalar(SqlType::Enum(id)) => types.get(id).map(|ty| WireType::of(ty.sql_type())),
-            WireType::Array(SqlType::Enum(id)) => types.get(id).map(|ty| WireType::of(ty.sql_type().array())),
-            ty => Some(ty),
+        let (types, privileges) = match bound {
+            Some(Bound { findings, .. }) => self.statement.allows_bound(&findings).map(|()| (findings.parameters, findings.privileges))?,
+            None => (with_text_for_unknown(&given.types), vec![]),
         };
-        given.iter().map(|ty| ty.and_then(known)).collect()
+        let parameters = types.into_iter().map(|ty| WireType::new(ty, &env.catalog)).collect();
+        Ok(Prepared { statement: parsed, sender: given.sender, parameters, columns, ready, is_brief, privileges })
     }
 
-    async fn result_columns(&self, statement: &Statement, parameters: &[WireType]) -> Result<Option<Arc<Vec<OutputColumn>>>, SqlError> {
+    fn utility_columns(&self, statement: &Statement) -> Result<Option<Arc<Vec<OutputColumn>>>, SqlError> {
         Ok(match statement {
-            Statement::Query(query) if !changes_within(query).is_empty() => {
-                let Statement::Query(query) = bound_parameters::with_nulls(statement.clone(), parameters) else { return Ok(None) };
-                Box::pin(self.statement.columns_within(&query)).await?
-            }
-            Statement::Query(_) => {
-                let nulls = bound_parameters::with_nulls(statement.clone(), parameters);
-                Some(query::plan_shown(&self.statement.context, nulls).await?.columns)
-            }
-            Statement::Insert(insert) => match self.statement.insert_returning(insert)? {
-                Some(returning) => Some(self.statement.returning_columns(returning, parameters).await?),
-                None => None,
-            },
-            Statement::Update(update) => {
-                Box::pin(self.statement.change_columns(self.statement.plan_update(update.clone())?, parameters)).await?
-            }
-            Statement::Delete(delete) => {
-                Box::pin(self.statement.change_columns(self.statement.plan_delete(delete.clone())?, parameters)).await?
-            }
             Statement::ShowVariable { variable } => Some(Arc::new(show::columns(variable))),
             Statement::Execute { name: Some(name), .. } => {
                 self.statement_named(&split(name)?.1)?.and_then(|prepared| prepared.columns.clone())
@@ -131,5 +93,30 @@ impl Session {
             Statement::Explain { options, .. } => Some(Arc::new(explain::columns(options.as_deref())?)),
             _ => None,
         })
+    }
+}
+
+/// Binds a statement and leaves its parameters in it. Where PostgreSQL cannot determine a parameter's type, Quire takes `text`.
+fn inferred(env: &SessionEnvironment<'_>, given: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
+    let mut binder = given.binder(env, Options { expands: true, infers_parameters: true, ..Options::default() });
+    let (statement, findings) = (bind(&mut binder)?, binder.finish());
+    match findings.parameters.contains(&Type::UNKNOWN) {
+        true => inferred(env, &Parameters::new(with_text_for_unknown(&findings.parameters), vec![], given.sender.clone()), bind),
+        false => Ok(Bound { statement, findings }),
+    }
+}
+
+fn with_text_for_unknown(types: &[Type]) -> Vec<Type> {
+    types.iter().map(|ty| if *ty == Type::UNKNOWN { Type::TEXT } else { *ty }).collect()
+}
+
+/// The part of a utility statement that may have parameters.
+fn statement_within(statement: &Statement) -> Option<Statement> {
+    match statement {
+        Statement::Explain { statement, .. } if is_of_rows(statement) => Some(Statement::clone(statement)),
+        Statement::Explain { statement, .. } => statement_within(statement),
+        Statement::Declare { stmts } => stmts.last()?.for_query.clone().map(Statement::Query),
+        Statement::CreateTable(create) => create.query.clone().map(Statement::Query),
+        _ => None,
     }
 }

@@ -7,14 +7,11 @@
 //! A transaction that exports its snapshot holds a shared lock on the LSN at the storage leader. By that lock any compute node tells an
 //! exported snapshot from a name that somebody has made up.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Statement};
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, PastPoint, View};
 use quire_types::{Isolation, Lsn};
-use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
@@ -112,15 +109,6 @@ impl Session {
             transaction.read_as_of(set.as_of);
         }
     }
-}
-
-/// Whether a query calls `pg_export_snapshot`.
-pub(crate) fn exports_snapshot(statement: &Statement) -> bool {
-    let is_export = |expr: &Expr| {
-        let Expr::Function(call) = expr else { return false };
-        call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| name.value.eq_ignore_ascii_case("pg_export_snapshot"))
-    };
-    visit_expressions(statement, |expr| if is_export(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
 fn snapshot_lock(lsn: Lsn) -> AdvisoryLock {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use datafusion::sql::sqlparser::ast::{Insert, Statement};
+use quire_binder::tree;
 use quire_client::{IfLocked, View, WantedLock};
 use quire_types::{LockMode, LockName, Lsn};
 
@@ -24,8 +26,7 @@ impl Session {
     pub(super) fn named_rows(&self, job: &Job, transaction: Option<&Transaction>) -> Option<NamedRows> {
         let rows = match job {
             Job::Ready { prepared, parameters } => prepared.ready.as_ref()?.named_rows(parameters),
-            Job::Statement(statement) => self.statement.named_rows(statement),
-            Job::Pg(_) => None,
+            Job::Statement(..) => NamedRows::of(&self.previewed_change(job)?),
         }?;
         let view = self.statement.engine.client.latest_view()?;
         let table = view.catalog.tables.get(&rows.table)?;
@@ -37,6 +38,15 @@ impl Session {
         let is_plain = table.stands_alone() && !table.row_security.enabled && !has_triggers(table, &view.catalog);
         // Whoever may not change rows does not hold up those who may.
         (is_plain && !may_be_hidden && self.statement.may_change(rows.table)).then_some(rows)
+    }
+
+    /// An UPDATE, a DELETE or an upsert that may name its rows, bound by the definitions that were known last.
+    pub(super) fn previewed_change(&self, job: &Job) -> Option<tree::Statement> {
+        let Job::Statement(_, parameters) = job else { return None };
+        let change = job
+            .sql()
+            .filter(|sql| matches!(sql, Statement::Update(_) | Statement::Delete(_) | Statement::Insert(Insert { on: Some(_), .. })))?;
+        self.statement.preview(change, parameters, self.statement.latest_view()?.catalog.clone())
     }
 
     /// Locks such rows with the request for the statement's snapshot, and gives that snapshot if there was a request.

@@ -6,18 +6,17 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use quire_binder::Type;
 use quire_kit::{clock, threads};
 use quire_types::{DatabaseDef, ICEBERG_SETTING};
-use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
 use crate::base::locale;
 use crate::base::options::SessionOptions;
-use crate::base::result::{Notice, ParamValue, WireType};
+use crate::base::result::{Notice, ParamValue};
 use crate::base::settings::{Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
-use crate::dml::call_statement;
 use crate::dml::response::Response;
 use crate::names::user_types;
 use crate::planner::engine::Engine;
@@ -27,14 +26,12 @@ use crate::session::moving::{Mobility, lost_transaction};
 use crate::session::prepared::{Job, Prepared, Statements};
 use crate::session::procedural::function_cache::Procedural;
 use crate::session::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
+use crate::syntax::long_names;
 use crate::syntax::outline::StatementKind;
 use crate::syntax::own_database::OwnDatabase;
 use crate::syntax::parse::{self, Parsed};
-use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::routines::RoutineStatement;
 use crate::syntax::short_texts::is_short;
 use crate::syntax::source_text::SourceText;
-use crate::syntax::{bound_parameters, long_names};
 use crate::transaction::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::Locker;
 use crate::transaction::open_sessions::{self, Entered, OpenSession};
@@ -74,8 +71,6 @@ pub struct Session {
     /// Its temporary tables, as of the last commit.
     pub(crate) temp: TempObjects,
     pub(crate) procedural: Procedural,
-    /// Of a statement that has begun where clients are served.
-    pub(super) takes_long: Option<oneshot::Sender<()>>,
 }
 
 /// What other crates call gives boxed futures: whoever waits for one that is not compiles it, and with it all that it calls, once more.
@@ -137,7 +132,6 @@ impl Session {
             listed,
             temp: TempObjects::default(),
             procedural: Procedural::default(),
-            takes_long: None,
         };
         session.apply_settings();
         session.run_functions_apart();
@@ -216,12 +210,12 @@ impl Session {
         Lifetime::new(self.cancel.renew(), self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
     }
 
-    /// Analyses a statement that will have that name; `parameters` are the types the client fixed (`None`: to be inferred).
+    /// Analyses a statement that will have that name; `parameters` are the oids that the client has fixed, or 0.
     pub fn prepare<'a>(
         &'a mut self,
         name: &'a str,
         statement: Parsed,
-        parameters: &'a [Option<WireType>],
+        parameters: &'a [u32],
     ) -> BoxFuture<'a, Result<Arc<Prepared>, SqlError>> {
         async move {
             if matches!(self.block, Block::Failed) && !leaves_failed_block(&statement.command) {
@@ -230,7 +224,8 @@ impl Session {
             self.source = statement.source.clone();
             self.listed.runs(&self.source, open_sessions::now(), !matches!(self.block, Block::None));
             let lifetime = self.lifetime();
-            let prepared = lifetime.run(Box::pin(self.analyse(name, statement, parameters))).await;
+            let prepared =
+                lifetime.run(Box::pin(self.analyse(name, Arc::new(statement), parameters.iter().copied().map(Type::new).collect()))).await;
             if prepared.is_err() {
                 self.fail();
             }
@@ -264,19 +259,7 @@ impl Session {
             if let Some(control) = self.plain_control(&prepared.statement) {
                 return self.run_work(source, |session| session.control(control)).await;
             }
-            let job = match &prepared.statement.command {
-                Command::Pg(statement) => match statement.as_ref() {
-                    PgStatement::Routine(RoutineStatement::Call { call }) => {
-                        let call = call_statement::with_values(call, &prepared.parameters, &parameters)?;
-                        Job::Pg(Arc::new(PgStatement::Routine(RoutineStatement::Call { call })))
-                    }
-                    _ => Job::Pg(statement.clone()),
-                },
-                Command::Sql(statement) => {
-                    Job::Statement(Box::new(bound_parameters::with_values(statement.as_ref().clone(), &prepared.parameters, &parameters)?))
-                }
-            };
-            self.run_job(job, source).await
+            self.run_job(prepared.job(parameters), source).await
         }
         .boxed()
     }
@@ -287,19 +270,14 @@ impl Session {
         if let Some(control) = self.plain_control(&statement) {
             return async move { self.run_work(statement.source, |session| session.control(control)).await }.boxed();
         }
-        let job = match statement.command {
-            Command::Sql(sql) => Job::Statement(sql),
-            Command::Pg(statement) => Job::Pg(statement),
-        };
-        async move { self.run_job(job, statement.source).await }.boxed()
+        let source = statement.source.clone();
+        async move { self.run_job(Job::of(statement), source).await }.boxed()
     }
 
     fn run_job(&mut self, job: Job, source: SourceText) -> impl Future<Output = Result<Response, SqlError>> {
         self.run_work(source, |session| match job {
             job if session.advisory_locks.are_held() => session.guarded_by_locks(job).boxed(),
-            Job::Statement(statement) => session.dispatch(*statement),
-            Job::Pg(statement) => session.dispatch_pg(statement),
-            Job::Ready { .. } => session.in_transaction(job),
+            job => session.dispatch(job),
         })
     }
 
@@ -338,11 +316,7 @@ impl Session {
     /// Runs a statement of a session that has advisory locks, if it still has them.
     async fn guarded_by_locks(&mut self, job: Job) -> Result<Response, SqlError> {
         self.advisory_locks.confirm().await?;
-        match job {
-            Job::Statement(statement) => self.dispatch(*statement).await,
-            Job::Pg(statement) => self.dispatch_pg(statement).await,
-            Job::Ready { .. } => self.in_transaction(job).await,
-        }
+        self.dispatch(job).await
     }
 
     /// What functions of the statement before changed takes effect; what they changed for its transaction alone ends.

@@ -9,37 +9,43 @@ use tokio::sync::Mutex;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, Rows, Run};
+use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
-use crate::planner::{locking_clauses, query};
+use crate::planner::query;
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
 use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::tokens_locking::Clause;
 use crate::transaction::cursor_places::CursorPlace;
 use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::open_sessions;
+use crate::transaction::state::Transaction;
 
 /// Cursors that a session may have open; each holds a plan under way.
 const CURSORS_MAX: usize = 1000;
 
 impl Session {
     /// DECLARE name CURSOR FOR query. The query runs on the snapshot it is declared at. A query that locks rows runs to its end at once.
-    pub(crate) async fn declare(&mut self, mut declared: Vec<Declare>, locks_rows: bool) -> Result<Response, SqlError> {
+    pub(crate) async fn declare(&mut self, mut declared: Vec<Declare>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let Some(declare) = declared.pop() else { return Err(SqlError::internal("a DECLARE of nothing")) };
-        let (Some(name), Some(mut query)) = (declare.names.first().map(fold), declare.for_query) else {
+        let (Some(name), Some(query)) = (declare.names.first().map(fold), declare.for_query) else {
             return Err(SqlError::syntax("DECLARE needs a name and a query"));
         };
+        let (bound, locks_rows) = self.statement.bind_and_admit(&Statement::Query(query), transaction).await?;
+        if changes_rows(&bound.statement) {
+            return Err(SqlError::new("0A000", "DECLARE CURSOR must not contain data-modifying statements in WITH"));
+        }
+        let query = bound.into_query()?;
         for (given, what, detail) in [
             (declare.hold, "DECLARE CURSOR WITH HOLD", "Holdable cursors must be READ ONLY."),
             (declare.scroll, "DECLARE SCROLL CURSOR", "Scrollable cursors must be READ ONLY."),
         ] {
             if given == Some(true)
-                && let Some(clause) = query.locks.first()
+                && let Some((lock, _)) = query.locks.first()
             {
-                let message = format!("{what} ... FOR {} is not supported", Clause::read(clause).lock.strength());
+                let message = format!("{what} ... FOR {} is not supported", lock.strength());
                 return Err(SqlError::new("0A000", message).with_detail(detail));
             }
         }
@@ -49,8 +55,7 @@ impl Session {
         if self.statement.cursors.lock().len() >= CURSORS_MAX {
             return Err(SqlError::new("53400", format!("a session has at most {CURSORS_MAX} cursors")));
         }
-        locking_clauses::keep_handles(&mut query);
-        let planned = query::plan_shown(&self.statement.context, Statement::Query(query)).await?;
+        let planned = query::plan_cursor(&self.statement.context, &self.statement.cell, query).await?;
         let (plan, stream) = query::start_result(&self.statement.context, &planned).await?;
         self.statement.work.plan = Some(plan);
         let handles = query::handle_columns(&planned.plan);

@@ -1,9 +1,8 @@
 //! The engine's start, its sessions, and how it has DataFusion plan.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::catalog::{SchemaProvider, Session as PlannerSession};
+use datafusion::catalog::Session as PlannerSession;
 use datafusion::common::DataFusionError;
 use datafusion::execution::context::QueryPlanner;
 use datafusion::execution::memory_pool::TrackConsumersPool;
@@ -21,7 +20,7 @@ use parking_lot::RwLock;
 use quire_cache::{CacheOptions, PageCache};
 use quire_client::{Peers, StorageClient, View};
 use quire_distributed::{Node, TaskPort};
-use quire_functions::functions::{Functions, Subscripts, register_moments};
+use quire_functions::functions::{Functions, register_moments};
 use quire_kit::{task, threads};
 use quire_optimizer::OptimizerOptions;
 use quire_types::{Need, Rights, RightsTarget};
@@ -32,13 +31,13 @@ use crate::base::errors::{client_error, datafusion_error};
 use crate::base::options::{EngineOptions, Login, SessionOptions};
 use crate::base::settings::GROUP;
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
-use crate::execution::guarded_operators::Attend;
+use crate::execution::guarded_operators::GuardOperators;
 use crate::execution::held_rows::HeldRows;
-use crate::names::typed_arguments::typed_argument;
+
 use crate::planner::catalog_provider::{Database, Databases};
-use crate::planner::composites::Attributes;
+
 use crate::planner::engine::Engine;
-use crate::planner::pg_operators::PgOperators;
+use crate::planner::passes;
 use crate::planner::plan_cache::Plans;
 use crate::planner::query_run::Applicant;
 use crate::planner::task_host::{TaskHost, around_cut};
@@ -88,7 +87,7 @@ impl Engine {
                 .map_err(datafusion_error)?;
             mark_tasks();
             let functions = Functions::default();
-            let (template, system) = template(&options, &runtime, &source, &functions)?;
+            let template = template(&options, &runtime, &functions);
             let sequences = Arc::new(Sequences::new(client.clone()));
             let target_partitions = options.target_partitions.max(1);
             let plans = Arc::new(Plans::new());
@@ -115,7 +114,6 @@ impl Engine {
                 runtime,
                 template,
                 functions,
-                system,
                 open_planner: Engine::planner,
                 open_callee: Session::callee,
             }))
@@ -205,21 +203,20 @@ impl Engine {
 
     /// A planner for one session, reading names from `cell`.
     pub(crate) fn planner(&self, cell: &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext> {
-        let database = Arc::new(Database { cell: cell.clone(), system: RwLock::new(self.system.clone()) });
+        let database = Arc::new(Database { system: RwLock::default() });
         let mut state = SessionStateBuilder::new_from_existing(self.template.clone())
             .with_session_id(format!("{:016x}", quire_kit::random::u64()))
             .with_runtime_env(self.runtime.clone())
             .with_catalog_list(Arc::new(Databases(database.clone())));
         let applicant = Applicant { admission: self.admission.clone(), cell: Arc::downgrade(cell) };
         state.config().get_or_insert_default().set_extension(Arc::new(applicant));
-        state.expr_planners().get_or_insert_default().insert(0, Arc::new(Attributes(cell.types.clone())));
+
         let context = SessionContext::new_with_state(state.build());
         self.functions.register(&context);
         cell.set_state(context.state_weak_ref());
         crate::pg_catalog::register(&database, cell, &context, &self.client)?;
         crate::pg_catalog::transaction_functions::register(&context, cell, &self.client);
-        context.register_udf(typed_argument());
-        crate::planner::outer_values::marks().into_iter().for_each(|mark| context.register_udf(mark));
+
         register_moments(&context, &cell.moments, &cell.types);
         Ok(context)
     }
@@ -238,13 +235,7 @@ fn config(options: &EngineOptions) -> SessionConfig {
         .with_information_schema(false)
         .with_target_partitions(options.target_partitions.max(1));
     let inner = config.options_mut();
-    inner.sql_parser.dialect = datafusion::config::Dialect::PostgreSQL;
-    // Errors say where in the text the planner found them.
-    inner.sql_parser.collect_spans = true;
-    // 0.05 is numeric in Postgres, not double precision.
-    inner.sql_parser.parse_float_as_decimal = true;
-    // Rows of a subquery come in its order, as long as nothing above needs another.
-    inner.sql_parser.enable_subquery_sort_elimination = false;
+
     // An exchange that spills (`RepartitionExec`, 55.2) reads its files in turn, and would wait for ever at an open one while the batch is in
     // another. So each is closed behind its batch. Sorts and groups have files of their own.
     inner.execution.max_spill_file_size_bytes = datafusion::config::ConfigNonZeroUsize::try_new(1).expect("1 is not 0");
@@ -276,20 +267,7 @@ fn physical_plan<'a>(
     session: &'a dyn PlannerSession,
 ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, DataFusionError>> {
     async move {
-        let plan = quire_optimizer::with_null_keys(crate::planner::lock_placement::with_limits(plan.clone())?)?;
-        let plan = quire_optimizer::with_build_sides(&plan, Arc::new(Manifests), session.config_options())?;
-        let plan = crate::planner::repeated_keys::apply(plan)?;
-        let plan = crate::planner::distinct_values::apply(plan)?;
-        let plan = crate::planner::equal_floats::apply(plan)?;
-        let plan = crate::planner::comparison_keys::apply(plan)?;
-        let plan = crate::planner::interval_keys::apply(plan)?;
-        let plan = crate::planner::nested_comparisons::apply(plan)?;
-        let plan = crate::planner::nested_nulls::apply(plan)?;
-        let plan = crate::planner::calendar_frames::apply(plan, session.config_options().execution.time_zone.as_deref())?;
-        let plan = crate::planner::dates_and_times::apply(plan)?;
-        let plan = crate::planner::window_keys::apply(plan)?;
-        let plan = crate::planner::long_literals::apply(plan)?;
-        let plan = quire_optimizer::in_turn(plan)?;
+        let plan = passes::after_optimizer(plan.clone(), session.config_options())?;
         DefaultPhysicalPlanner::with_extension_planners(vec![
             Arc::new(quire_optimizer::OncePlanner),
             Arc::new(quire_optimizer::GuardPlanner),
@@ -325,38 +303,22 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     rules.push(Arc::new(IndexOrder));
     rules.push(Arc::new(JoinKeys));
     rules.push(Arc::new(quire_optimizer::Recursion(quire_functions::functions::equal_by)));
-    rules.push(Arc::new(Attend));
+    rules.push(Arc::new(GuardOperators));
     physical_until_cancelled(around_cut(rules))
 }
 
-/// The state that sessions are cloned from, and the system schemas they share.
-#[allow(clippy::type_complexity)]
-fn template(
-    options: &EngineOptions,
-    runtime: &Arc<RuntimeEnv>,
-    source: &Arc<PageColumns>,
-    functions: &Functions,
-) -> Result<(SessionState, BTreeMap<String, Arc<dyn SchemaProvider>>), SqlError> {
-    let cell = Arc::new(ScopeCell::new(source.clone()));
-    let database = Arc::new(Database { cell, system: RwLock::default() });
-    let mut state = SessionStateBuilder::new()
+/// The state that sessions are cloned from. It has no analyzer: lowering has made every cast.
+fn template(options: &EngineOptions, runtime: &Arc<RuntimeEnv>, functions: &Functions) -> SessionState {
+    let state = SessionStateBuilder::new()
         .with_config(config(options))
         .with_runtime_env(runtime.clone())
         .with_default_features()
+        .with_analyzer_rules(vec![])
+        .with_expr_planners(vec![])
         .with_optimizer_rules(until_cancelled(quire_optimizer::optimizer_rules(Optimizer::new().rules, Arc::new(Manifests))))
         .with_physical_optimizer_rules(physical_rules())
-        .with_query_planner(Arc::new(Planner))
-        .with_catalog_list(Arc::new(Databases(database.clone())));
-    // Ours are asked first.
-    state.expr_planners().get_or_insert_default().insert(0, Arc::new(PgOperators));
-    state.expr_planners().get_or_insert_default().insert(0, Arc::new(Subscripts));
-    state.expr_planners().get_or_insert_default().insert(0, Arc::new(crate::pg_catalog::values::CatalogValues));
-    let state = state.build();
-    let context = SessionContext::new_with_state(state);
-    datafusion_pg_catalog::setup_pg_catalog(&context, DATABASE, datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider)
-        .map_err(|e| datafusion_error(*e))?;
-    context.register_udtf("pg_get_keywords", Arc::new(crate::postgres::keywords::Keywords));
+        .with_query_planner(Arc::new(Planner));
+    let context = SessionContext::new_with_state(state.build());
     functions.register(&context);
-    let system = database.system.read().clone();
-    Ok((context.state(), system))
+    context.state()
 }

@@ -2,23 +2,25 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Query, Statement, UtilityOption, With};
+use datafusion::sql::sqlparser::ast::{Statement, UtilityOption};
 use futures::StreamExt;
+use quire_binder::tree;
 use quire_distributed::{local_plan, shown_plan};
 use quire_kit::clock;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::base::result::{OutputColumn, WireType};
+use crate::base::result::OutputColumn;
+use crate::base::wire_type::WireType;
+use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading};
 use crate::dml::response::Response;
-use crate::pg_catalog::deparse::moments::with_moments_shown;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
 use crate::session::connection::Session;
+use crate::session::explain_expressions::with_moments_shown;
 use crate::session::explain_format::{Asked, Figure, Part};
 use crate::session::explain_markup::Format;
 use crate::session::show::{setting_text, text_column, text_rows};
-use crate::syntax::modifying_ctes::changes_within;
 use crate::transaction::state::Transaction;
 
 const NO_PLAN: &str = "Lookup by key, or constant rows: no plan";
@@ -26,7 +28,7 @@ const NO_PLAN: &str = "Lookup by key, or constant rows: no plan";
 /// The columns of EXPLAIN with these options.
 pub(crate) fn columns(options: Option<&[UtilityOption]>) -> Result<Vec<OutputColumn>, SqlError> {
     let ty = Asked::of(options.unwrap_or_default())?.format.column_type();
-    Ok(vec![OutputColumn { ty: WireType::Scalar(ty), ..text_column("QUERY PLAN") }])
+    Ok(vec![OutputColumn { ty: WireType::of(ty), ..text_column("QUERY PLAN") }])
 }
 
 impl Asked {
@@ -91,45 +93,39 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
 }
 
+/// The query or change that EXPLAIN shows of a statement.
+fn explainable(statement: Statement, asked: &Asked) -> Result<Statement, SqlError> {
+    let query = match &statement {
+        Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
+            return Ok(statement);
+        }
+        Statement::Declare { stmts } => stmts.first().and_then(|declared| declared.for_query.clone()),
+        Statement::CreateTable(create) if !asked.analyze => create.query.clone(),
+        _ => None,
+    };
+    let refusal = || SqlError::unsupported(format!("EXPLAIN {}", statement.to_string().split_whitespace().next().unwrap_or_default()));
+    query.map(Statement::Query).ok_or_else(refusal)
+}
+
 impl Session {
     async fn explained(&mut self, statement: Statement, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
-        match statement {
-            Statement::Query(query) if !changes_within(&query).is_empty() => match asked.analyze {
-                true => self.analyzed_within(*query, asked, transaction).await,
-                false => Box::pin(self.explained_within(*query, asked)).await,
-            },
-            Statement::Query(_) => self.explained_query(statement, asked).await,
-            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => match asked.analyze {
-                true => Box::pin(self.analyzed_change(statement, asked, transaction)).await,
-                false => Box::pin(self.explained_change(statement, None, asked)).await,
-            },
-            Statement::Execute { name: Some(name), parameters, .. } => {
-                let statement = self.executed(&name, parameters)?;
-                let statement = self.statement.resolve(statement)?;
-                self.statement.authorize(&statement, transaction).await?;
-                Box::pin(self.explained(statement, asked, transaction)).await
+        let (bound, _) = self.statement.bind_and_admit(&explainable(statement, asked)?, transaction).await?;
+        match (changes_rows(&bound.statement), bound.statement) {
+            (false, tree::Statement::Query(query)) => self.explained_query(*query, asked).await,
+            (_, statement) if !asked.analyze => Box::pin(self.explained_changes(statement, asked)).await,
+            (_, tree::Statement::Change(change)) if !change.with.iter().any(|part| changes_rows(&part.statement)) => {
+                Box::pin(self.analyzed_change(*change, asked, transaction)).await
             }
-            Statement::Declare { stmts } => match stmts.into_iter().next().and_then(|declared| declared.for_query) {
-                Some(query) => Box::pin(self.explained(Statement::Query(query), asked, transaction)).await,
-                None => Err(SqlError::syntax("DECLARE has no query")),
-            },
-            Statement::CreateTable(create) if create.query.is_some() && !asked.analyze => match create.query {
-                Some(query) => Box::pin(self.explained(Statement::Query(query), asked, transaction)).await,
-                None => Err(SqlError::internal("a query is gone")),
-            },
-            other => {
-                let text = other.to_string();
-                Err(SqlError::unsupported(format!("EXPLAIN {}", text.split_whitespace().next().unwrap_or_default())))
-            }
+            (_, statement) => self.analyzed_within(statement, asked, transaction).await,
         }
     }
 
     /// A query's plan, and how it went.
-    async fn explained_query(&mut self, statement: Statement, asked: &Asked) -> Result<Vec<Part>, SqlError> {
+    async fn explained_query(&mut self, statement: tree::Query, asked: &Asked) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let Runnable { query: planned, physical, origin } = match asked.verbose && asked.operators {
             // What it shows is the plan before it was optimized.
-            true => Box::pin(query::plan_and_optimize(&self.statement.context, statement)).await?.into(),
+            true => Box::pin(query::plan_and_optimize(&self.statement.context, &self.statement.cell, statement)).await?.into(),
             false => Box::pin(self.statement.planned(statement)).await?,
         };
         let (physical, not_distributed) = match Box::pin(self.statement.distributed(&planned, &physical, origin)).await? {
@@ -165,67 +161,31 @@ impl Session {
         Ok(parts)
     }
 
-    /// What a change would do: the query that finds its rows.
-    async fn explained_change(&mut self, change: Statement, with: Option<With>, asked: &Asked) -> Result<Vec<Part>, SqlError> {
-        let (operation, table, source) = match change {
-            Statement::Update(update) => {
-                let plan = self.statement.plan_update(update)?.with(with);
-                ("Update", plan.table().name.clone(), Some(plan.into_query()))
-            }
-            Statement::Delete(delete) => {
-                let plan = self.statement.plan_delete(delete)?.with(with);
-                ("Delete", plan.table().name.clone(), Some(plan.into_query()))
-            }
-            Statement::Merge(merge) => {
-                let plan = self.statement.plan_merge(merge, with)?;
-                ("Merge", plan.table().name.clone(), Some(plan.into_query()))
-            }
-            Statement::Insert(insert) => {
-                let table = self.statement.insert_table(&insert)?;
-                let source = insert.source.map(|mut source| {
-                    if let Some(mut with) = with {
-                        with.cte_tables.extend(source.with.take().into_iter().flat_map(|own| own.cte_tables));
-                        source.with = Some(with);
-                    }
-                    Statement::Query(source)
-                });
-                ("Insert", table.name.clone(), source)
-            }
-            other => return Err(SqlError::internal(format!("no change: {other}"))),
-        };
-        let below = match source {
-            Some(source) => self.explained_query(source, asked).await?,
-            None => vec![Part::Remark("Result")],
-        };
-        Ok(vec![Part::Change { operation, table, rows: None, below }])
-    }
-
-    async fn explained_within(&mut self, query: Query, asked: &Asked) -> Result<Vec<Part>, SqlError> {
-        let outline = Box::pin(self.statement.outline(query)).await?;
+    /// What a statement's changes would do: the queries that find their rows.
+    async fn explained_changes(&mut self, statement: tree::Statement, asked: &Asked) -> Result<Vec<Part>, SqlError> {
         let mut parts = vec![];
-        for change in outline.changes {
-            parts.extend(Box::pin(self.explained_change(change.statement, change.with, asked)).await?);
-        }
-        if let Some(main) = outline.main {
-            parts.extend(self.explained_query(main, asked).await?);
+        for OutlinePart { change, query } in self.statement.outline(statement)? {
+            let below = match query {
+                Some(query) => self.explained_query(query, asked).await?,
+                None => vec![Part::Remark("Result")],
+            };
+            match change {
+                Some((operation, table)) => parts.push(Part::Change { operation, table, rows: None, below }),
+                None => parts.extend(below),
+            }
         }
         Ok(parts)
     }
 
     /// Makes the change, and tells how it went.
-    async fn analyzed_change(&mut self, change: Statement, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+    async fn analyzed_change(&mut self, change: tree::Change, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
-        let name = self.statement.changed_table(&change)?.name.clone();
+        let (operation, table) = heading(&change);
         self.statement.work.plan = None;
-        let written = self.statement.change(change, None, transaction).await?;
-        let word = match written.what {
-            "INSERT" => "Insert",
-            "UPDATE" => "Update",
-            "DELETE" => "Delete",
-            _ => "Merge",
-        };
+        let written = self.statement.change(change, transaction).await?;
+
         let below = vec![self.plan_that_ran()];
-        let mut parts = vec![Part::Change { operation: word, table: name, rows: Some(written.count), below }];
+        let mut parts = vec![Part::Change { operation, table, rows: Some(written.count), below }];
         parts.extend(asked.summary.then(|| Part::Note("Execution Time", Figure::Time(began.elapsed()))));
         Ok(parts)
     }
@@ -237,10 +197,15 @@ impl Session {
         }
     }
 
-    async fn analyzed_within(&mut self, query: Query, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+    async fn analyzed_within(
+        &mut self,
+        statement: tree::Statement,
+        asked: &Asked,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         self.statement.work.plan = None;
-        let response = Box::pin(self.statement.change_within(query, transaction)).await?;
+        let response = Box::pin(self.statement.run_change(statement, transaction)).await?;
         let mut count = 0;
         if let Response::Rows(mut rows) = response {
             while let Some(batch) = rows.stream.next().await {

@@ -1,6 +1,6 @@
 //! Expressions of operators, written as PostgreSQL's EXPLAIN writes them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::common::ScalarValue;
 use datafusion::physical_expr::expressions::{
@@ -8,11 +8,13 @@ use datafusion::physical_expr::expressions::{
 };
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::fmt_sql;
-use quire_functions::functions::{AS_JSON, AS_JSONB, CANONICAL, CAST};
+use quire_functions::functions::{
+    ARRAY, ASSIGN, CANONICAL, CAST, CEILING_BOUND, ELEMENT_KEYS, EXACT_BOUND, FLOOR_BOUND, KEY, REPRESENT, WITH_SCALE,
+};
 use quire_types::SqlType;
+use regex::{Captures, Regex};
 
-use crate::syntax::column_names::unmarked;
-use crate::values;
+use crate::values::{self, TimeContext};
 
 /// Functions that operators are planned as.
 const OPERATORS: [(&str, &str); 16] = [
@@ -37,7 +39,7 @@ const OPERATORS: [(&str, &str); 16] = [
 pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     let operand = || written(expr.children()[0]);
     if let Some(column) = expr.downcast_ref::<Column>() {
-        unmarked(column.name())
+        without_ids(column.name())
     } else if let Some(literal) = expr.downcast_ref::<Literal>() {
         constant(literal.value())
     } else if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
@@ -67,7 +69,7 @@ pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     } else if expr.is::<NegativeExpr>() {
         format!("(- {})", operand())
     } else {
-        unmarked(&fmt_sql(expr.as_ref()).to_string())
+        without_ids(&fmt_sql(expr.as_ref()).to_string())
     }
 }
 
@@ -97,7 +99,8 @@ fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
     let operator = OPERATORS.iter().find(|(function, _)| *function == name);
     match (name, arguments, operator) {
         (_, [left, right], Some((_, operator))) => format!("({} {operator} {})", written(left), written(right)),
-        (CAST, [value, ty, ..], _) => format!("({})::{}", written(value), text(ty).unwrap_or_default()),
+        (ARRAY, ..) => format!("ARRAY[{}]", listed(arguments)),
+        (CAST | ASSIGN, [value, ty, ..], _) => format!("({})::{}", written(value), text(ty).unwrap_or_default()),
         ("quire_any" | "quire_all", [operator, value, array], _) => {
             format!(
                 "({} {} {} ({}))",
@@ -107,8 +110,9 @@ fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
                 written(array)
             )
         }
-        // These say how a value is compared, or of what type it is.
-        (CANONICAL | AS_JSON | AS_JSONB | "quire_jsonb_key" | "quire_row_key", [value], _) => written(value),
+        // These say how a value is compared, or how it is held.
+        (CANONICAL | KEY | ELEMENT_KEYS | "quire_jsonb_key" | REPRESENT | WITH_SCALE, [value, ..], _)
+        | (FLOOR_BOUND | CEILING_BOUND | EXACT_BOUND, [value], _) => written(value),
         _ => format!("{}({})", name.trim_start_matches("quire_"), listed(arguments)),
     }
 }
@@ -132,4 +136,21 @@ fn constant(value: &ScalarValue) -> String {
         }
         _ => value.to_string(),
     }
+}
+
+/// A field's name without the numbers that make it unique.
+pub(super) fn without_ids(name: &str) -> String {
+    static ID: LazyLock<Regex> = LazyLock::new(|| Regex::new("#[0-9]+").expect("the pattern is a constant"));
+    ID.replace_all(name, "").into_owned()
+}
+
+/// A line of a plan with its dates and timestamps in the session's style and time zone.
+pub(super) fn with_moments_shown(line: &str, home: &TimeContext<'_>) -> String {
+    const CONSTANT: &str = r"'([^']*)'::((?:(?:tstz|ts|date)(?:multi)?range|date|timestamp with(?:out)? time zone)(?:\[\])?)";
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANT).expect("the pattern is a constant"));
+    let shown = |found: &Captures<'_>| {
+        let ty = SqlType::parse_name(&found[2])?;
+        Some(format!("'{}'::{}", values::shown_text(&values::parse_text(ty, &found[1], home).ok()?, 0, ty, home), &found[2]))
+    };
+    PATTERN.replace_all(line, |found: &Captures<'_>| shown(found).unwrap_or_else(|| found[0].to_string())).into_owned()
 }

@@ -21,8 +21,8 @@ use quire_operators::aggregate_of;
 use quire_scan::ScanCounters;
 
 use crate::planner::query_size::expected_rows;
-use crate::session::explain_expressions::{all_of, sort_key, written};
-use crate::syntax::column_names::unmarked;
+use crate::session::explain_expressions::{all_of, sort_key, without_ids, written};
+
 use crate::table::scan_exec::ScanExec;
 
 /// What it costs that a node looks at a row: PostgreSQL's `cpu_tuple_cost`.
@@ -141,7 +141,7 @@ fn node(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     let metrics = plan.metrics().unwrap_or_default();
     node.time += Duration::from_nanos(metrics.elapsed_compute().unwrap_or(0) as u64);
     let schema = plan.schema();
-    node.output = schema.fields().iter().map(|field| unmarked(field.name())).collect();
+    node.output = schema.fields().iter().map(|field| without_ids(field.name())).collect();
     node.width = schema.fields().iter().map(|field| field.data_type().primitive_width().unwrap_or(VARYING_BYTES)).sum();
     if !plan.is::<GlobalLimitExec>() {
         node.actual_rows = metrics.output_rows().or(node.actual_rows);

@@ -9,12 +9,11 @@ use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use crate::planner::query_size::expected_rows;
 use crate::session::explain_format::{Asked, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain_markup::{Format, Node, Value, count};
-use crate::syntax::column_names::unmarked;
 
 /// The rows of the answer: a line each, or all in one.
 pub(super) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
     match asked.format {
-        Format::Text => parts.iter().flat_map(|part| part.lines(asked.verbose, asked.costs)).map(|line| unmarked(&line)).collect(),
+        Format::Text => parts.iter().flat_map(|part| part.lines(asked.verbose, asked.costs)).collect(),
         format => vec![format.written(outline(parts, asked.costs))],
     }
 }
@@ -95,7 +94,7 @@ fn gather(parts: Vec<Part>, costs: bool, plans: &mut Vec<Node>, notes: &mut Node
 }
 
 fn node(plan: &Arc<dyn ExecutionPlan>, ran: bool, costs: bool) -> Node {
-    let shown = unmarked(DisplayableExecutionPlan::new(plan.as_ref()).one_line().to_string().trim());
+    let shown = DisplayableExecutionPlan::new(plan.as_ref()).one_line().to_string().trim().to_string();
     let (name, details) = shown.split_once(": ").unwrap_or((shown.as_str(), ""));
     let mut node = vec![("Node Type", Value::Text(name.to_string()))];
     if !details.is_empty() {

@@ -3,36 +3,41 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 
-use arrow::array::{Array, ArrayRef, ListArray, StructArray, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, new_null_array};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::concat;
-use arrow::datatypes::{DataType, Field, FieldRef, Fields};
+use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::Expr;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
+use quire_binder::{FunctionArguments, Type};
 use quire_types::{
-    ArgumentDef, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId, SqlType, TypeId,
-    concatenated, is_range, with_few_buffers,
+    ColumnDef, ColumnId, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId, SqlType, TypeId, concatenated, is_range,
+    with_few_buffers,
 };
 
-use crate::base::result::{Notice, OutputColumn, WireType};
+use crate::base::result::{Notice, OutputColumn};
 use crate::base::settings::Settings;
+use crate::base::wire_values::field_of;
+use crate::dml::call_statement::Procedure;
 use crate::dml::response::Response;
-use crate::names::functions::{is_polymorphic, shown_type, value_type};
+use crate::lower::domain_checks::DomainChecks;
 use crate::names::user_function::FunctionCall;
 use crate::planner::engine::Engine;
+use crate::planner::function_bodies::{NO_FINAL_ROWS, statements_of};
 use crate::planner::function_service::{FiredTrigger, RunFunctions, Triggered};
+use crate::planner::parameters::{Parameters, Sender};
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
 use crate::session::prepared::Repeated;
 use crate::session::procedural::block::Work;
 use crate::session::procedural::function_cache::ReadBody;
-use crate::session::procedural::functions::{defines_same, read};
+use crate::session::procedural::functions::read;
 use crate::session::transaction_block::{Block, is_transaction_control};
-use crate::syntax::bound_parameters;
-use crate::syntax::pg_statement::Command;
+use crate::syntax::parse::TextSource;
+use crate::table::unique_key::arrow_error;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
@@ -135,31 +140,39 @@ impl Session {
             let arguments: Vec<ArrayRef> = given.iter().map(|array| array.slice(row, 1)).collect();
             out.push(self.run_once(&call.function, &arguments, &call.gives).await?);
         }
-        concatenated(&out).map_err(internal)
+        let values = concatenated(&out).map_err(internal)?;
+        // PL/pgSQL checks the domain of its result itself.
+        if let (FunctionType::Value(_, Some(domain)), "sql") = (call.function.returns, call.function.language.as_str())
+            && !call.function.is_procedure()
+        {
+            let checks = DomainChecks::of(&self.statement.context.state_ref().read(), &self.statement.cell, Type::new(domain.0))?;
+            checks.check(if call.function.returns_set { values.as_list::<i32>().values() } else { &values })?;
+        }
+        Ok(values)
     }
 
     /// CALL of a procedure that may end the transaction: it runs here, where that is.
-    pub(crate) fn run_call(&mut self, call: Expr) -> BoxFuture<'_, Result<Response, SqlError>> {
+    pub(crate) fn run_call(&mut self, call: Expr, parameters: Arc<Parameters>) -> BoxFuture<'_, Result<Response, SqlError>> {
         let call = Arc::new(call);
         let work: Work<'_> = Box::new(move |session| {
-            let call = call.clone();
+            let (call, parameters) = (call.clone(), parameters.clone());
             async move {
-                let (call, columns) = session.planned_in_block(&call).await?;
+                let (call, procedure) = session.evaluated_in_block(&call, &parameters).await?;
                 session.check_execute(&call.function)?;
                 session.statement.check_still_defined(&call.function)?;
                 let given = session.run_plpgsql(&call.function, &call.arguments, &call.gives).await?;
-                session.statement.called(columns, &given)
+                session.statement.called(procedure, &given)
             }
             .boxed()
         });
         self.with_transaction(work)
     }
 
-    async fn planned_in_block(&mut self, call: &Expr) -> Result<(FunctionCall, Arc<Vec<OutputColumn>>), SqlError> {
+    async fn evaluated_in_block(&mut self, call: &Expr, parameters: &Parameters) -> Result<(FunctionCall, Procedure), SqlError> {
         self.enter_scope().await?;
         let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { return Err(SqlError::aborted_block()) };
         transaction.queried = true;
-        let planned = self.statement.planned_call(call, &mut transaction).await?;
+        let planned = self.statement.evaluated_call(call, parameters, &mut transaction).await?;
         self.block = Block::Open(transaction);
         Ok(planned)
     }
@@ -182,7 +195,9 @@ impl Session {
     fn assume(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
         let (settings, acting) = (self.statement.settings.clone(), *self.statement.cell.acting.lock());
         let before = Before { acting, settings: (!function.settings.is_empty()).then(|| settings.lock().clone()) };
-        let defined = self.statement.check_still_defined(function);
+        // `function` may have the types of a call in the places of polymorphic ones.
+        let defined =
+            self.statement.check_still_defined(self.statement.cell.catalog().functions.get(function.id).map_or(function, AsRef::as_ref));
         let set = defined.and_then(|()| function.settings.iter().try_for_each(|(name, value)| settings.lock().set(name, value)));
         if function.security_definer {
             let owner = self.statement.cell.catalog().owner_of(RightsTarget::Function(function.id));
@@ -239,44 +254,29 @@ impl Session {
     }
 
     fn read_body(&mut self, function: &Arc<FunctionDef>) -> Result<Arc<ReadBody>, SqlError> {
-        let (catalog, search_path) = (self.statement.cell.catalog(), self.statement.search_path());
-        let is_as_then = |body: &Arc<ReadBody>| {
-            Arc::ptr_eq(&body.function, function) && body.search_path == search_path && defines_same(&body.catalog, &catalog)
-        };
+        let is_as_then = |body: &Arc<ReadBody>| Arc::ptr_eq(&body.function, function) || body.function.body == function.body;
         if let Some(known) = self.procedural.bodies.get(&function.id).filter(|body| is_as_then(body)) {
             return Ok(known.clone());
         }
-        let statements = self.statement.statements_of(function)?.into_iter().map(|parsed| (parsed, Repeated::default())).collect();
-        let read = Arc::new(ReadBody { function: function.clone(), catalog, search_path, statements });
+        let statements =
+            statements_of(function, TextSource::Stored)?.into_iter().map(|parsed| (Arc::new(parsed), Repeated::default())).collect();
+        let read = Arc::new(ReadBody { function: function.clone(), statements });
         self.procedural.bodies.insert(function.id, read.clone());
         Ok(read)
     }
 
     /// Runs the statements of a function in SQL. Its value is that of the last one.
     async fn run_sql(&mut self, function: &Arc<FunctionDef>, arguments: &[ArrayRef], gives: &FieldRef) -> Result<ArrayRef, SqlError> {
-        // What may be of any type, the value tells.
-        let of = |(argument, value): (&ArgumentDef, &ArrayRef)| match is_polymorphic(argument.ty) {
-            true => SqlType::of_arrow(value.data_type()).unwrap_or(SqlType::Text),
-            false => value_type(argument.ty),
-        };
-        let types: Vec<WireType> = function.given().zip(arguments).map(|given| WireType::of(of(given))).collect();
-        let mut last = None;
+        let (types, mut last) = (FunctionArguments(function).types(), None);
         let body = self.read_body(function)?;
         for (parsed, repeated) in &body.statements {
-            last = match &parsed.command {
-                Command::Sql(statement) if is_transaction_control(statement) => {
-                    let word = statement.to_string().split_whitespace().next().unwrap_or_default().to_string();
-                    return Err(SqlError::new("0A000", format!("{word} is not allowed in an SQL function")));
-                }
-                Command::Sql(statement) => {
-                    let response = match self.ready_again(repeated, parsed, types.clone()).await {
-                        Some(ready) => self.run_again(ready, arguments.to_vec()).await?,
-                        None => self.dispatch(bound_parameters::with_values(statement.as_ref().clone(), &types, arguments)?).await?,
-                    };
-                    Session::rows_of(response).await?
-                }
-                Command::Pg(statement) => Session::rows_of(self.dispatch_pg(statement.clone()).await?).await?,
-            };
+            if let Some(statement) = parsed.command.sql().filter(|statement| is_transaction_control(statement)) {
+                let word = statement.to_string().split_whitespace().next().unwrap_or_default().to_string();
+                return Err(SqlError::new("0A000", format!("{word} is not allowed in an SQL function")));
+            }
+            let job =
+                self.repeated(repeated, parsed, Parameters::new(types.clone(), arguments.to_vec(), Sender::Function(function.clone())));
+            last = Session::rows_of(self.dispatch(job).await.map_err(SqlError::without_place)?).await?;
         }
         self.value_of(function, last, gives)
     }
@@ -293,21 +293,13 @@ impl Session {
 
     /// What a function gives, of its last statement's rows: the first, or all of them where it gives rows.
     fn value_of(&self, function: &FunctionDef, given: Option<Given>, gives: &FieldRef) -> Result<ArrayRef, SqlError> {
-        if function.returns == FunctionType::VOID {
+        if function.returns == FunctionType::VOID && function.results().next().is_none() {
             return Ok(new_null_array(gives.data_type(), 1));
         }
-        let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
-        let mismatch = |detail: &str| {
-            let returns = shown_type(&catalog, &path, function.returns);
-            SqlError::new("42P13", format!("return type mismatch in function declared to return {returns}")).with_detail(detail)
-        };
-        let given = given.ok_or_else(|| mismatch("Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING."))?;
+        let mismatch = |detail: &str| self.statement.return_type_mismatch(function, detail);
+        let given = given.ok_or_else(|| mismatch(NO_FINAL_ROWS))?;
         let one = match gives.data_type() {
-            DataType::List(item) if function.returns_set => {
-                let noted = gives.metadata().get(FIELD_SQL_TYPE).map(|ty| ty.trim_end_matches("[]").to_string());
-                let noted = noted.map(|ty| (FIELD_SQL_TYPE.to_string(), ty)).into_iter().collect();
-                Arc::new(item.as_ref().clone().with_metadata(noted))
-            }
+            DataType::List(item) if function.returns_set => item.clone(),
             _ => gives.clone(),
         };
         let mut parts = vec![];
@@ -331,40 +323,38 @@ impl Session {
         }
     }
 
-    /// A result's rows as values of one type; `None` where there are more columns, or fewer.
-    pub(crate) fn rows_as(&self, columns: &[OutputColumn], batch: &RecordBatch, wanted: &Field) -> Result<Option<ArrayRef>, SqlError> {
+    /// A result's rows as values of one type; `None` if the result has too many columns, or too few.
+    fn rows_as(&self, columns: &[OutputColumn], batch: &RecordBatch, wanted: &Field) -> Result<Option<ArrayRef>, SqlError> {
         let home = self.statement.statement_home();
-        let field = |column: &OutputColumn, array: &ArrayRef| {
-            let noted = [(FIELD_SQL_TYPE.to_string(), column.ty.stored().name())].into();
-            Field::new(&column.name, array.data_type().clone(), true).with_metadata(noted)
+        let assigned = |values: &ArrayRef, from: &Field, to: &Field| {
+            // A record without a column definition list is held as its text.
+            let ty = SqlType::of_field(to).filter(|ty| *ty != SqlType::Composite(TypeId::RECORD)).unwrap_or(SqlType::Text);
+            values::coerce(values.clone(), from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &home)
         };
-        let assigned = |at: usize, ty: SqlType| {
-            let to = ColumnDef::new(ColumnId(0), &columns[at].name, ty);
-            values::coerce(batch.column(at).clone(), &field(&columns[at], batch.column(at)), &to, "", &home).map_err(SqlError::from)
-        };
-        if let DataType::Struct(fields) = wanted.data_type()
-            && !is_range(wanted.data_type())
-        {
-            if fields.len() != columns.len() {
-                return Ok(None);
+        let fields =
+            columns.iter().zip(batch.columns()).map(|(column, values)| field_of(values, column.ty.stored()).with_name(&column.name));
+        let all =
+            StructArray::try_new_with_length(fields.collect(), batch.columns().to_vec(), None, batch.num_rows()).map_err(arrow_error)?;
+        let is_one_row = matches!(columns, [only] if matches!(only.ty.stored(), SqlType::Composite(_)));
+        Ok(match wanted.data_type() {
+            DataType::Struct(fields) if !is_range(wanted.data_type()) => {
+                let rows =
+                    all.columns().first().filter(|_| is_one_row && fields.len() > 1).and_then(|only| only.as_struct_opt()).unwrap_or(&all);
+                if rows.num_columns() != fields.len() {
+                    return Ok(None);
+                }
+                let parts = rows.columns().iter().zip(rows.fields()).zip(fields).map(|((values, from), to)| assigned(values, from, to));
+                Some(Arc::new(
+                    StructArray::try_new(fields.clone(), parts.collect::<Result<_, _>>()?, rows.nulls().cloned()).map_err(arrow_error)?,
+                ))
             }
-            let parts = fields.iter().enumerate().map(|(at, field)| assigned(at, SqlType::of_field(field).unwrap_or(SqlType::Text)));
-            let parts = parts.collect::<Result<Vec<_>, _>>()?;
-            let made = StructArray::try_new(fields.clone(), parts, None).map_err(|error| SqlError::internal(error.to_string()))?;
-            return Ok(Some(Arc::new(made)));
-        }
-        let ty = SqlType::of_field(wanted).unwrap_or(SqlType::Text);
-        let is_row = matches!(columns, [only] if matches!(only.ty, WireType::Scalar(SqlType::Composite(_))));
-        if !matches!(ty, SqlType::Composite(_)) || is_row {
-            return if columns.len() == 1 { assigned(0, ty).map(Some) } else { Ok(None) };
-        }
-        // The columns are the parts of a row.
-        let fields: Fields = columns.iter().zip(batch.columns()).map(|(column, array)| field(column, array)).collect();
-        let parts = StructArray::try_new(fields, batch.columns().to_vec(), None).map_err(|error| SqlError::internal(error.to_string()))?;
-        let noted = [(FIELD_SQL_TYPE.to_string(), SqlType::Composite(TypeId::RECORD).name())].into();
-        let from = Field::new("row", parts.data_type().clone(), true).with_metadata(noted);
-        let to = ColumnDef::new(ColumnId(0), "row", ty);
-        Ok(Some(values::coerce(Arc::new(parts), &from, &to, "", &home)?))
+            _ if !is_one_row && matches!(SqlType::of_field(wanted), Some(SqlType::Composite(_))) => {
+                let rows: ArrayRef = Arc::new(all);
+                Some(assigned(&rows, &field_of(&rows, SqlType::Composite(TypeId::RECORD)), wanted)?)
+            }
+            _ if columns.len() == 1 => Some(assigned(all.column(0), &all.fields()[0], wanted)?),
+            _ => None,
+        })
     }
 }
 

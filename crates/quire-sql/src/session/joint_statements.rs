@@ -1,20 +1,19 @@
 //! Which statements run in [joint transactions](crate::transaction::joint), and what each does there.
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
-use datafusion::sql::sqlparser::ast::{Expr, Statement};
 use futures::FutureExt;
+use quire_binder::tree::{ExprKind, Statement};
 use quire_client::IfLocked;
 use quire_kit::clock;
 use quire_types::Outcome;
-use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::errors::is_retryable;
 use crate::dml::named_rows::NamedRows;
-use crate::dml::prepared_point::says_now;
+use crate::dml::prepared_point::is_now;
 use crate::dml::response::Response;
+use crate::planner::binding::has_expression;
 use crate::session::attempts::wanted_ahead;
 use crate::session::commit::send;
 use crate::session::connection::Session;
@@ -31,9 +30,8 @@ impl Session {
     pub(super) fn may_join(&self, job: &Job) -> bool {
         let is_patient = self.statement.in_force().lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
         let is_plain_job = match job {
-            Job::Statement(statement) => computes_little(statement),
+            Job::Statement(..) => self.previewed_change(job).is_some_and(|change| computes_little(&change)),
             Job::Ready { .. } => true,
-            Job::Pg(_) => false,
         };
         is_patient && !self.advisory_locks.are_held() && is_plain_job
     }
@@ -121,11 +119,5 @@ async fn if_committed(verdict: Verdict, response: Response) -> Result<Option<Res
 
 /// No subquery, and no call that could take long or do anything.
 fn computes_little(statement: &Statement) -> bool {
-    const CHOICES: [&str; 4] = ["coalesce", "nullif", "greatest", "least"];
-    let is_little = |expr: &Expr| match expr {
-        Expr::Function(call) => says_now(&expr.to_string()) || CHOICES.iter().any(|name| call.name.to_string().eq_ignore_ascii_case(name)),
-        Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => false,
-        _ => true,
-    };
-    visit_expressions(statement, |expr| if is_little(expr) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }).is_continue()
+    !has_expression(statement, &|expr| matches!(expr.kind, ExprKind::Call(_) | ExprKind::Subquery(..)) && !is_now(expr))
 }

@@ -10,19 +10,19 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_binder::Type;
 use quire_types::{DatabaseId, RoleId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::SqlError;
 use crate::base::options::{Login, SessionOptions};
-use crate::base::result::{CHANGED_RESULT, WireType};
+use crate::base::result::CHANGED_RESULT;
 use crate::base::settings::SettingsState;
-use crate::base::wire_oids::{description, parameter_type};
+use crate::base::wire_type::WireType;
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
-use crate::session::prepared_statements::wire_type;
 use crate::session::transaction_block::Block;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::Parsed;
@@ -96,8 +96,8 @@ fn decoded<T: DeserializeOwned>((key, value): &StateEntry) -> Result<T, SqlError
 }
 
 fn oids(prepared: &Prepared) -> (Vec<u32>, Option<Vec<u32>>) {
-    let columns = prepared.columns.as_ref().map(|columns| columns.iter().map(|column| description(column.ty).0).collect());
-    (prepared.parameters.iter().map(|ty| description(*ty).0).collect(), columns)
+    let columns = prepared.columns.as_ref().map(|columns| columns.iter().map(|column| column.ty.oid).collect());
+    (prepared.parameters.iter().map(|ty| ty.bound.oid).collect(), columns)
 }
 
 impl Engine {
@@ -137,7 +137,7 @@ impl Session {
                 let state: StatementState = decoded(entry)?;
                 let listed = ListedStatement {
                     text: Arc::<str>::from(state.shown.as_deref().unwrap_or(&state.text)).into(),
-                    parameters: state.parameters.iter().map(|oid| parameter_type(*oid).unwrap_or(WireType::Unknown)).collect(),
+                    parameters: state.parameters.iter().map(|oid| WireType::new(Type::new(*oid), &self.statement.cell.catalog())).collect(),
                     is_by_sql: state.is_by_sql,
                     made: state.made,
                 };
@@ -233,12 +233,13 @@ impl Session {
         async move {
             let Some(state) = self.mobility.as_ref().and_then(|mobility| mobility.dormant.get(name)).cloned() else { return Ok(()) };
             let mut prepared = None;
-            if let Some((statement, mut given)) = self.statement_of(name, &state).await? {
-                let mut made = Box::pin(self.analyse(name, statement.clone(), &given)).await?;
+            if let Some((statement, given)) = self.statement_of(name, &state).await? {
+                let statement = Arc::new(statement);
+                let mut made = Box::pin(self.analyse(name, statement.clone(), given)).await?;
                 if oids(&made).0 != state.parameters {
                     // As in PostgreSQL, parameters keep their types when a table changes.
-                    given = state.parameters.iter().map(|oid| parameter_type(*oid)).collect();
-                    made = Box::pin(self.analyse(name, statement, &given)).await?;
+                    let given = state.parameters.iter().copied().map(Type::new).collect();
+                    made = Box::pin(self.analyse(name, statement, given)).await?;
                 }
                 if oids(&made).1 != state.columns && !state.is_by_sql {
                     return Err(SqlError::new("0A000", CHANGED_RESULT));
@@ -253,10 +254,10 @@ impl Session {
     }
 
     /// The statement and the types that were given for its parameters; `None` for an empty one.
-    async fn statement_of(&mut self, name: &str, state: &StatementState) -> Result<Option<(Parsed, Vec<Option<WireType>>)>, SqlError> {
+    async fn statement_of(&mut self, name: &str, state: &StatementState) -> Result<Option<(Parsed, Vec<Type>)>, SqlError> {
         let mut statements = self.parse(state.text.as_str().into()).await?;
         if !state.is_by_sql {
-            return Ok(statements.pop().map(|statement| (statement, state.given.iter().map(|oid| parameter_type(*oid)).collect())));
+            return Ok(statements.pop().map(|statement| (statement, state.given.iter().copied().map(Type::new).collect())));
         }
         let prepare = statements.into_iter().rev().find_map(|Parsed { command, source }| match command.sql()? {
             Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
@@ -266,7 +267,7 @@ impl Session {
         });
         let (statement, types) = prepare.ok_or_else(|| SqlError::internal(format!("the text of \"{name}\" does not prepare it")))?;
         self.enter_scope().await?;
-        Ok(Some((statement, self.statement.types_named(types)?.iter().map(wire_type).collect::<Result<_, _>>()?)))
+        Ok(Some((statement, self.parameter_types(&types)?)))
     }
 
     /// The dormant statement that an EXECUTE names.

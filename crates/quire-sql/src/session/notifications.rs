@@ -1,18 +1,18 @@
 //! LISTEN, UNLISTEN, NOTIFY and `pg_notify`: all of them count once their transaction has committed.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Statement};
+use datafusion::sql::sqlparser::ast::{Ident, Statement};
 use futures::{StreamExt, TryStreamExt};
+use quire_binder::tree;
 use quire_optimizer::is_advisory;
 use quire_types::{Lsn, Notification};
-use quire_walk::visit_expressions;
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::dml::response::Response;
 use crate::pg_catalog::session_functions::{PG_NOTIFY, notification};
+use crate::planner::binding::has_call;
 use crate::session::connection::Session;
 use crate::syntax::identifiers::fold;
 use crate::transaction::notifications::{Before, Inbox, Said};
@@ -20,18 +20,8 @@ use crate::transaction::state::Transaction;
 
 /// Whether what the statement gives must be there before its transaction commits: `pg_notify` and the functions of advisory
 /// locks act while rows are made.
-pub(crate) fn has_effects(statement: &Statement) -> bool {
-    let acts = |name: String| name == PG_NOTIFY || is_advisory(&name);
-    let is_call = |expr: &Expr| match expr {
-        Expr::Function(call) => call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| acts(fold(name))),
-        _ => false,
-    };
-    let look = |expr: &Expr| if is_call(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
-    match statement {
-        // Rows to insert, which may be many, are made by then.
-        Statement::Insert(insert) => visit_expressions(&insert.returning, look).is_break(),
-        statement => visit_expressions(statement, look).is_break(),
-    }
+pub(crate) fn has_effects(statement: &tree::Statement) -> bool {
+    statement.columns().is_some() && has_call(statement, |name| name == PG_NOTIFY || is_advisory(name))
 }
 
 /// All that a transaction says of channels, from before it commits until its outcome is known.
@@ -64,23 +54,12 @@ impl Session {
         Ok(Response::Complete("NOTIFY".into()))
     }
 
-    /// What a statement has said by `pg_notify` is its transaction's.
-    pub(crate) async fn with_notifications(
-        &self,
-        response: Response,
-        has_effects: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let response = match response {
-            Response::Rows(mut rows) if has_effects => {
-                let made: Vec<_> = rows.stream.try_collect().await?;
-                rows.stream = futures::stream::iter(made.into_iter().map(Ok)).boxed();
-                Response::Rows(rows)
-            }
-            other => other,
-        };
-        transaction.notifications.extend(self.statement.cell.saying.lock().drain(..));
-        Ok(response)
+    /// Makes all rows of a statement that [has effects](has_effects).
+    pub(crate) async fn with_effects(response: Response) -> Result<Response, SqlError> {
+        let Response::Rows(mut rows) = response else { return Ok(response) };
+        let made: Vec<_> = rows.stream.try_collect().await?;
+        rows.stream = futures::stream::iter(made.into_iter().map(Ok)).boxed();
+        Ok(Response::Rows(rows))
     }
 
     /// A transaction that says something of channels is about to commit.

@@ -1,28 +1,27 @@
 //! Prepared statements: one store a session, for PREPARE and for the extended protocol's Parse.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{self, CastKind, DataType, Expr, Ident, Statement, Value};
-use datafusion::sql::sqlparser::parser::Parser;
-use quire_types::SqlType;
-use quire_walk::{visit_expressions, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident, Statement};
+use quire_binder::tree::{self, CastContext};
+use quire_binder::{Binder, Clause, Options, Type};
 
 use crate::SqlError;
-use crate::base::result::{ParamValue, WireType};
-use crate::dml::point_statements;
+use crate::base::constants;
+use crate::base::result::ParamValue;
+use crate::ddl::lock_waits::is_of_rows;
 use crate::dml::response::Response;
-use crate::names::reg_casts::is_oid;
+use crate::lower::environment::SessionEnvironment;
+use crate::planner::binding::select_values;
 use crate::session::connection::Session;
-use crate::session::prepared::Prepared;
-use crate::syntax::casts::ast_type;
-use crate::syntax::dialect::PgDialect;
+use crate::session::prepared::{Job, Prepared};
 use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
-use crate::syntax::type_names;
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::open_sessions;
+use crate::transaction::state::Transaction;
+use crate::values::TimeContext;
 
 /// Statements a session may hold: far more than any driver keeps, and a bound on its memory.
 const STATEMENTS_MAX: usize = 100_000;
@@ -85,17 +84,13 @@ impl Session {
     pub(crate) async fn prepare_named(&mut self, name: &Ident, types: &[DataType], statement: Statement) -> Result<Response, SqlError> {
         let name = fold(name);
         self.check_statement_name(&name)?;
-        if !matches!(
-            statement,
-            Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_)
-        ) {
+        if !is_of_rows(&statement) {
             return Err(SqlError::syntax("only SELECT, INSERT, UPDATE, DELETE and MERGE can be prepared"));
         }
         self.enter_scope().await?;
-        let types = self.statement.types_named(types.to_vec())?;
-        let given = types.iter().map(wire_type).collect::<Result<Vec<_>, _>>()?;
+
         let statement = Parsed { command: Command::Sql(Box::new(statement)), source: self.source.clone() };
-        let prepared = Box::pin(self.analyse_in_scope(&name, statement, &given)).await?;
+        let prepared = self.analyse_in_scope(&name, Arc::new(statement), self.parameter_types(types)?)?;
         self.note_prepared(&name, Some(&prepared), None);
         self.keep(name, Some(Arc::new(prepared)), true);
         Ok(Response::Complete("PREPARE".into()))
@@ -113,44 +108,43 @@ impl Session {
         Ok(prepared)
     }
 
-    /// Likewise, when it is ready and the expressions are constants: it then runs as one that came by the protocol does.
-    pub(crate) fn ready_for(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<(Arc<Prepared>, Vec<ParamValue>)>, SqlError> {
-        let prepared = self.meant_by(name, given.len())?;
-        if prepared.ready.is_none() {
-            return Ok(None);
-        }
-        let value = |(expr, ty): (&Expr, &WireType)| match ty {
-            WireType::Scalar(ty) => point_statements::parameter(expr, *ty),
-            _ => None,
-        };
-        let values: Option<Vec<ParamValue>> = given.iter().zip(&prepared.parameters).map(value).collect();
-        Ok(values.map(|values| (prepared, values)))
+    /// An EXECUTE whose arguments are plain constants needs no snapshot for them, and runs like a statement that came by the protocol.
+    pub(crate) fn executed_with_constants(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Job>, SqlError> {
+        let (prepared, env) = (self.meant_by(name, given.len())?, SessionEnvironment::new(&self.statement.cell));
+        let mut binder = Binder::new(&env, Options::default(), vec![]);
+        // If an argument is wrong, `executed` says so.
+        let values = given.iter().zip(&prepared.parameters).map(|(expr, ty)| {
+            let value = binder.expr_in(expr, Clause::ExecuteParameter).ok().filter(|_| ty.bound.is_builtin())?;
+            let value = binder.coerce(value, ty.bound, CastContext::Assignment).ok()??;
+            let value = if ty.bound.is_number() { value.without_implicit_casts() } else { &value };
+            let constant = value.as_constant().filter(|_| value.ty.is(ty.bound) || value.ty.is_integer())?;
+            constants::to_value(constant, ty.stored(), &TimeContext::unknown()).ok()
+        });
+        let values: Option<Vec<ParamValue>> = values.collect();
+        Ok(values.filter(|_| !env.has_transient_literal()).map(|values| prepared.job(values)))
     }
 
-    /// The prepared statement that an EXECUTE names, with the EXECUTE's expressions in the places of its parameters.
-    pub(crate) fn executed(&self, name: &ast::ObjectName, parameters: Vec<Expr>) -> Result<Statement, SqlError> {
-        let prepared = self.meant_by(name, parameters.len())?;
-        let mut values = vec![];
-        for (expr, ty) in parameters.into_iter().zip(&prepared.parameters) {
-            let data_type = syntax_type(*ty)?;
-            values.push(Expr::Cast { kind: CastKind::Cast, expr: Box::new(expr), data_type, array: false, format: None });
-        }
-        let statement = prepared.statement.command.sql().cloned();
-        let mut statement = statement.ok_or_else(|| SqlError::internal("only queries and changes of rows are prepared by name"))?;
-        let _: ControlFlow<()> = visit_expressions_mut(&mut statement, |expr| {
-            let number = match expr {
-                Expr::Value(value) => match &value.value {
-                    Value::Placeholder(name) => name.strip_prefix('$').and_then(|n| n.parse::<usize>().ok()),
-                    _ => None,
-                },
-                _ => None,
-            };
-            if let Some(value) = number.and_then(|n| values.get(n.checked_sub(1)?)) {
-                *expr = value.clone();
-            }
-            ControlFlow::Continue(())
-        });
-        Ok(statement)
+    /// Evaluates the arguments of an EXECUTE, and makes them the parameters of the statement under way. Gives the prepared statement.
+    pub(crate) async fn executed(
+        &mut self,
+        name: &ast::ObjectName,
+        given: &[Expr],
+        transaction: &mut Transaction,
+    ) -> Result<Statement, SqlError> {
+        let prepared = self.meant_by(name, given.len())?;
+        self.statement.fetch_rights(transaction).await?;
+        let arguments = self.statement.bind_with(&self.statement.parameters, &mut |binder| bind_arguments(binder, &prepared, given))?;
+        let values = self.statement.evaluate_arguments(arguments, transaction).await?;
+        self.statement.parameters = Arc::new(prepared.with_values(values));
+        self.statement.cell.set(transaction.scope());
+        let statement = prepared.statement.command.sql().filter(|statement| is_of_rows(statement));
+        statement.cloned().ok_or_else(|| SqlError::unsupported("EXECUTE of a utility statement with computed arguments"))
+    }
+
+    /// The types behind PREPARE's name, at the current scope.
+    pub(super) fn parameter_types(&self, types: &[DataType]) -> Result<Vec<Type>, SqlError> {
+        let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
+        types.iter().map(|ty| Type::named(ty, &catalog, &path)).collect()
     }
 
     /// DEALLOCATE name, DEALLOCATE ALL.
@@ -168,60 +162,18 @@ impl Session {
     }
 }
 
-pub(super) fn wire_type(data_type: &DataType) -> Result<Option<WireType>, SqlError> {
-    match data_type {
-        DataType::Array(ast::ArrayElemTypeDef::SquareBracket(item, _)) if is_oid(item) => Ok(Some(WireType::Oids)),
-        DataType::Unspecified => Ok(None),
-        other => match type_names::sql_type(other) {
-            Ok(ty) => Ok(Some(WireType::of(ty))),
-            Err(_) if other.to_string().eq_ignore_ascii_case("unknown") => Ok(None),
-            Err(error) => Err(error),
-        },
+/// `SELECT arguments`, each of its parameter's type.
+fn bind_arguments(binder: &mut Binder<'_>, prepared: &Prepared, given: &[Expr]) -> Result<tree::Statement, SqlError> {
+    let mut values = vec![];
+    for (expr, parameter) in given.iter().zip(&prepared.parameters) {
+        let value = binder.expr_in(expr, Clause::ExecuteParameter)?;
+        let (ty, at) = (value.ty, value.at);
+        let Some(value) = binder.coerce(value, parameter.bound, CastContext::Assignment)? else {
+            let (number, ty, expected) = (values.len() + 1, binder.shown(ty), binder.shown(parameter.bound));
+            let error = at.error("42804", format!("parameter ${number} of type {ty} cannot be coerced to the expected type {expected}"));
+            return Err(error.with_hint("You will need to rewrite or cast the expression."));
+        };
+        values.push(value);
     }
-}
-
-/// Whether a type is known by a name that no parser reads but in quotes.
-fn has_lasting_name(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Enum(_) | SqlType::Composite(_)) || ty.of_user().is_some()
-}
-
-/// A parameter's type, in the syntax tree's terms.
-fn syntax_type(ty: WireType) -> Result<DataType, SqlError> {
-    // A parameter has no length and no precision: what is too long for its column is told so there, and equals nothing in it.
-    let unbounded = |ty: SqlType| match ty {
-        SqlType::Varchar(_) | SqlType::Char(_) => "text".to_string(),
-        SqlType::Numeric { .. } | SqlType::Exact(_) => "numeric".to_string(),
-        SqlType::Bit(_) | SqlType::Varbit(_) => "varbit".to_string(),
-        ty => ty.name(),
-    };
-    let name = match ty {
-        WireType::Scalar(ty) if has_lasting_name(ty) => return Ok(ast_type(ty)),
-        WireType::Array(ty) if has_lasting_name(ty) => {
-            return Ok(DataType::Array(ast::ArrayElemTypeDef::SquareBracket(Box::new(ast_type(ty)), None)));
-        }
-        WireType::Scalar(ty) => unbounded(ty),
-        WireType::Array(ty) | WireType::Vector(ty) => format!("{}[]", unbounded(ty)),
-        WireType::Oid => "bigint".into(),
-        WireType::Oids => "bigint[]".into(),
-        WireType::Names => "text[]".into(),
-        WireType::Name | WireType::QuotedChar | WireType::Unknown => "text".into(),
-    };
-    let parsed = Parser::new(&PgDialect).try_with_sql(&name).and_then(|mut p| p.parse_data_type());
-    parsed.map_err(|e| SqlError::internal(format!("type {name}: {e}")))
-}
-
-/// A parameter that a statement still has; where it runs there must be none.
-pub(crate) fn parameter_in(statement: &Statement) -> Option<String> {
-    let mut found = None;
-    let _: ControlFlow<()> = visit_expressions(statement, |expr| {
-        if let Expr::Value(value) = expr
-            && let Value::Placeholder(name) = &value.value
-            && name.starts_with('$')
-        {
-            found = Some(name.clone());
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(())
-    });
-    found
+    Ok(select_values(binder, values))
 }

@@ -9,6 +9,7 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::syntax::identifiers::split;
+use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::transaction::state::Transaction;
 
@@ -21,7 +22,7 @@ impl Session {
             return Err(SqlError::new("0A000", "CREATE SCHEMA IF NOT EXISTS cannot include schema elements"));
         }
         let known: Vec<SchemaId> = transaction.catalog().schemas.keys().copied().collect();
-        let response = Box::pin(self.run_statement(create.clone(), transaction)).await?;
+        let response = Box::pin(self.run_statement(create, transaction)).await?;
         let Some(schema) = transaction.catalog().schemas.values().find(|schema| !known.contains(&schema.id)).cloned() else {
             return Err(SqlError::internal("a schema was made"));
         };
@@ -56,10 +57,7 @@ impl Session {
     async fn fill(&mut self, elements: &[Command], transaction: &mut Transaction) -> Result<(), SqlError> {
         for element in elements {
             self.statement.cell.set(transaction.scope());
-            let job = match element {
-                Command::Sql(statement) => Job::Statement(statement.clone()),
-                Command::Pg(statement) => Job::Pg(statement.clone()),
-            };
+            let job = Job::of(Parsed { command: element.clone(), source: self.source.clone() });
             Box::pin(self.step(job, transaction)).await?;
         }
         Ok(())

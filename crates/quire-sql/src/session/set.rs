@@ -29,7 +29,7 @@ use crate::syntax::respelled::is_deferrable;
 use crate::transaction::open_sessions::State;
 use crate::transaction::restricted_settings::is_restricted;
 use crate::transaction::temporary_tables::TempObjects;
-use crate::values::Home;
+use crate::values::TimeContext;
 
 impl Session {
     /// What the client's socket is to do.
@@ -43,8 +43,13 @@ impl Session {
     }
 
     /// Where and when text that the client sends is read: in its transaction, and outside of one now.
-    pub fn home(&self) -> Home<'static> {
-        let now = match &self.block {
+    pub fn home(&self) -> TimeContext<'static> {
+        self.statement.home_at(self.now())
+    }
+
+    /// What `now` means between statements.
+    pub(super) fn now(&self) -> i64 {
+        match &self.block {
             Block::Open(transaction) => transaction.began(),
             Block::None => {
                 // What SET LOCAL set for the statement before is over, as it is when the next one begins.
@@ -52,8 +57,7 @@ impl Session {
                 clock::wall().as_micros() as i64
             }
             Block::Failed => clock::wall().as_micros() as i64,
-        };
-        self.statement.home_at(now)
+        }
     }
 
     /// Tells the planner what it needs to know of the settings, when they have changed. Names are resolved before it sees them.

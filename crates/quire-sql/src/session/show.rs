@@ -13,7 +13,8 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::base::parameter::{Kind, Parameter};
 use crate::base::parameters::parameter;
-use crate::base::result::{OutputColumn, Rows, Run, WireType};
+use crate::base::result::{OutputColumn, Rows, Run};
+use crate::base::wire_type::WireType;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::syntax::identifiers::fold;
@@ -62,7 +63,7 @@ fn setting_name(variable: &[Ident]) -> String {
 }
 
 pub(crate) fn text_column(name: &str) -> OutputColumn {
-    OutputColumn { name: name.to_string(), ty: WireType::Scalar(SqlType::Text), table_oid: 0, column_number: 0, digits: None }
+    OutputColumn { name: name.to_string(), ty: WireType::of(SqlType::Text), table_oid: 0, column_number: 0 }
 }
 
 /// The columns of SHOW.

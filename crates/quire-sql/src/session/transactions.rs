@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::View;
-use quire_types::{Isolation, TEMPLATE_DATABASE};
+use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_retryable};
@@ -65,7 +65,7 @@ impl Session {
                 transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
             }
             // As in PostgreSQL, a transaction can lock its tables before it takes its snapshot.
-            transaction.queried |= !matches!(job, Job::Statement(statement) if matches!(**statement, Statement::Lock(_)));
+            transaction.queried |= !matches!(job.sql(), Some(Statement::Lock(_)));
         }
         let response = self.attempts(job, transaction).await?;
         transaction.may_restart = outer_may_restart;
@@ -97,7 +97,7 @@ impl Session {
             Job::Ready { prepared, .. } if set.as_of.is_none() => {
                 prepared.ready.as_ref().and_then(|ready| self.statement.early_view(ready))
             }
-            Job::Ready { .. } | Job::Statement(_) | Job::Pg(_) => None,
+            Job::Ready { .. } | Job::Statement(..) => None,
         };
         let mut attempt = 1;
         loop {
@@ -123,7 +123,7 @@ impl Session {
                 transaction.locks().leave_keys_to_commit();
             }
             // COPY FROM STDIN commits when its data has come: it cannot be run again from here.
-            let streams = matches!(&job, Job::Pg(statement) if matches!(statement.as_ref(), PgStatement::Copy(copy) if copy.is_in()));
+            let streams = matches!(job.pg(), Some(PgStatement::Copy(copy)) if copy.is_in());
             let result = match self.attempts(&job, &mut transaction).await {
                 Ok(Response::CopyIn(copy)) => return Ok(Response::CopyIn(Box::new(copy.owning(transaction)))),
                 Ok(response) => self.commit(transaction).await.map(|()| response),
@@ -185,6 +185,17 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Lets an expression that runs without a statement see the open transaction's definitions, settings and time.
+    pub(crate) fn enter_open_transaction(&mut self) {
+        self.apply_settings();
+        let (Block::Open(transaction), cell) = (&self.block, &self.statement.cell) else { return };
+        let catalog: &Catalog = transaction.catalog();
+        match cell.with(|scope| std::ptr::eq(&*scope.catalog, catalog)) {
+            true => cell.moments.begin_transaction(transaction.began()),
+            false => cell.set(transaction.scope()),
+        }
     }
 
     pub(crate) fn new_transaction(&self, view: Arc<View>) -> Transaction {

@@ -1,9 +1,9 @@
 //! What COLLATE may name: text is ordered by its bytes everywhere.
 
 use datafusion::sql::sqlparser::ast::ObjectName;
+pub(crate) use quire_binder::check_collation as check_name;
 
 use crate::SqlError;
-use crate::base::builtin::COLLATIONS;
 use crate::syntax::identifiers::split;
 
 /// 0A000 for the order of a language, 42704 for what is no collation.
@@ -23,26 +23,8 @@ pub(crate) fn check_of_column(collation: &ObjectName, column: &str) -> Result<Op
     }
 }
 
-pub(crate) fn check_name(name: &str) -> Result<(), SqlError> {
-    if COLLATIONS.contains(&name) || name == "C.UTF-8" {
-        return Ok(());
-    }
-    match is_of_language(name) {
-        true => Err(SqlError::new("0A000", format!("collation \"{name}\" is not supported"))
-            .with_hint("Text is ordered by its bytes, as COLLATE \"C\" says. Leave COLLATE out, or sort in your program.")),
-        false => Err(missing(name)),
-    }
-}
-
 fn missing(name: &str) -> SqlError {
     SqlError::new("42704", format!("collation \"{name}\" for encoding \"UTF8\" does not exist"))
-}
-
-/// `sv-x-icu`, `unicode`, `en_US`, `de_DE.utf8`
-fn is_of_language(name: &str) -> bool {
-    let language = name.split(['_', '-', '.', '@']).next().unwrap_or_default();
-    let is_code = (2..=3).contains(&language.len()) && language.bytes().all(|byte| byte.is_ascii_lowercase());
-    name == "unicode" || name.ends_with("-x-icu") || is_code && language.len() < name.len()
 }
 
 #[cfg(test)]

@@ -1,17 +1,11 @@
 //! `ON CONFLICT (lower(email)) WHERE active`: the parser takes only names of columns, so each of these is one to it, with its text.
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_binder::marks::{CONFLICT_KEY, CONFLICT_WHERE};
 
-use crate::SqlError;
-use crate::syntax::expressions::parse_sql_expression;
-use crate::syntax::identifiers::fold;
 use crate::syntax::string_constants::spelled;
 use crate::syntax::words::{at, closing, is, keyword, listed};
-
-const KEY: &str = "quire:key ";
-const WHERE: &str = "quire:where ";
 
 /// Respells the target of an ON CONFLICT whose word CONFLICT is at a place.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
@@ -31,12 +25,12 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
         .iter()
         .map(|element| match element {
             [name] if is_name(element) => name.token.clone(),
-            _ => Token::make_word(&format!("{KEY}{}", text(element)), Some('"')),
+            _ => Token::make_word(&format!("{CONFLICT_KEY}{}", text(element)), Some('"')),
         })
         .collect();
     let end = match condition {
         Some((end, condition)) => {
-            names.push(Token::make_word(&format!("{WHERE}{condition}"), Some('"')));
+            names.push(Token::make_word(&format!("{CONFLICT_WHERE}{condition}"), Some('"')));
             end
         }
         None => close + 1,
@@ -54,32 +48,6 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
 
 fn text(tokens: &[TokenWithSpan]) -> String {
     tokens.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ")
-}
-
-/// What an ON CONFLICT says of the index that it means.
-pub(crate) struct Inferred {
-    /// Columns and expressions.
-    pub(crate) keys: Vec<Expr>,
-    pub(crate) condition: Option<Expr>,
-}
-
-/// A target as the parser has it; `None` when it is just columns.
-pub(crate) fn inferred(target: &[Ident]) -> Result<Option<Inferred>, SqlError> {
-    let is_respelled = |ident: &Ident| ident.value.starts_with(KEY) || ident.value.starts_with(WHERE);
-    if !target.iter().any(is_respelled) {
-        return Ok(None);
-    }
-    let mut inferred = Inferred { keys: vec![], condition: None };
-    for ident in target {
-        if let Some(sql) = ident.value.strip_prefix(KEY) {
-            inferred.keys.push(parse_sql_expression(sql).map_err(SqlError::without_place)?);
-        } else if let Some(sql) = ident.value.strip_prefix(WHERE) {
-            inferred.condition = Some(parse_sql_expression(sql).map_err(SqlError::without_place)?);
-        } else {
-            inferred.keys.push(Expr::Identifier(Ident::with_quote('"', fold(ident))));
-        }
-    }
-    Ok(Some(inferred))
 }
 
 #[cfg(test)]

@@ -26,14 +26,14 @@ const RELATION: usize = 17 << 10;
 const WITHIN_MAX: usize = 250;
 /// Queries in expressions of each other, and WITH within WITH. To plan is twice the work for each of them.
 const SUBQUERIES_MAX: usize = 16;
-/// Operators in a row. The planner names what each is applied to whenever it asks for a type: its time grows with the cube.
+/// Operators in a row. DataFusion names what each is applied to whenever it asks for a type: its time grows with the cube.
 const OPERATORS_MAX: usize = 1000;
 
 /// Columns that a select list may have, as in PostgreSQL.
-pub(crate) const TARGETS_MAX: usize = 1664;
+const TARGETS_MAX: usize = 1664;
 
 /// 54011.
-pub(crate) fn too_many_targets() -> SqlError {
+fn too_many_targets() -> SqlError {
     SqlError::new("54011", format!("target lists can have at most {TARGETS_MAX} entries"))
 }
 

@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, ColumnOption, Expr, UnaryOperator, Value};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, CastKind, ColumnOption, Expr, UnaryOperator, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -64,7 +64,8 @@ macro_rules! dialect {
             }
 
             fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-                constant_or_column(parser)
+                typed_constant(parser)
+                    .or_else(|| constant_or_column(parser))
                     .or_else(|| plain_name(parser))
                     .or_else(|| prefix_operation(parser))
                     .or_else(|| quantified_query(parser))
@@ -93,6 +94,7 @@ macro_rules! dialect {
                     .or_else(|| distinct_from(parser, expr))
                     .or_else(|| between_symmetric(parser, expr))
                     .or_else(|| among_subqueries(parser, expr))
+                    .or_else(|| quantified_operator(parser, expr))
             }
 
             fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
@@ -170,6 +172,32 @@ fn no_dropped_column_option(parser: &Parser) -> Result<(), ParserError> {
         _ => false,
     };
     if is_dropped { parser.expected_ref("a column option", parser.peek_token_ref()) } else { Ok(()) }
+}
+
+/// `mood 'ok'`, `pg_catalog.int4 '1'`: the parser knows only the standard's types before a constant.
+fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+    let is_qualified = parser.peek_nth_token_ref(1).token == Token::Period;
+    let has_constant = matches!(parser.peek_nth_token_ref(if is_qualified { 3 } else { 1 }).token, Token::SingleQuotedString(_));
+    (has_constant && (is_qualified || word.keyword == Keyword::NoKeyword)).then(|| {
+        let (data_type, expr) = (parser.parse_data_type()?, Box::new(Expr::Value(parser.parse_value()?)));
+        Ok(Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, array: false, format: None })
+    })
+}
+
+/// `x @> ANY (…)`: the parser takes only comparisons and matches before ANY and ALL.
+fn quantified_operator(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    let (operator, quantifier) = (&parser.peek_token_ref().token, keyword(&parser.peek_nth_token_ref(1).token));
+    let symbol = matches!(quantifier, Keyword::ANY | Keyword::SOME | Keyword::ALL).then(|| operator.to_string())?;
+    if !symbol.contains(['@', '&', '|', '?', '%']) && !symbol.starts_with("<<") && !symbol.starts_with(">>") {
+        return None;
+    }
+    (0..2).for_each(|_| parser.advance_token());
+    let (left, compare_op) = (Box::new(expr.clone()), BinaryOperator::Custom(symbol));
+    Some(parser.parse_prefix().map(Box::new).map(|right| match quantifier {
+        Keyword::ALL => Expr::AllOp { left, compare_op, right },
+        _ => Expr::AnyOp { left, compare_op, right, is_some: false },
+    }))
 }
 
 /// What most operands are. The parser would first try each for a type before a constant, and word an error for that.
@@ -276,17 +304,18 @@ fn query_as_value(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     })
 }
 
-/// `x = ANY ((SELECT 1) UNION SELECT 2)`: likewise, where the parser has read the outer parenthesis and will look for its end.
+/// `x = ANY ((SELECT 1) UNION SELECT 2)`, `x = ANY (VALUES (1))`: the parser has read the outer parenthesis and will look for its end.
 fn quantified_query(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     use Keyword as K;
-    if parser.peek_token_ref().token != Token::LParen {
+    let is_values = parser.peek_keyword(Keyword::VALUES) && parser.peek_nth_token_ref(1).token == Token::LParen;
+    if !is_values && parser.peek_token_ref().token != Token::LParen {
         return None;
     }
     let mut read = (0..parser.index()).rev().map(|at| &parser.token_at(at).token).filter(|token| !matches!(token, Token::Whitespace(_)));
     let is_quantified = *read.next()? == Token::LParen && matches!(keyword(read.next()?), K::ANY | K::ALL | K::SOME);
     // `UNION ALL ((…) …)` and `SELECT ALL ((…) …)` have no operator before them.
     let is_compared = is_quantified && !matches!(keyword(read.next()?), K::UNION | K::INTERSECT | K::EXCEPT | K::SELECT);
-    let is_query = is_compared && continues_query(behind_parentheses(ahead(parser).skip(1))?);
+    let is_query = is_compared && (is_values || continues_query(behind_parentheses(ahead(parser).skip(1))?));
     is_query.then(|| parser.parse_query().map(Expr::Subquery))
 }
 

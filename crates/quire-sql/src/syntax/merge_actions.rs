@@ -1,13 +1,10 @@
-//! MERGE's `DO NOTHING` and `INSERT DEFAULT VALUES`, which the parser does not know: it is given columns of names that only this file knows.
+//! MERGE's `DO NOTHING` and `INSERT DEFAULT VALUES`, which the parser does not know: it is given marks as columns.
 
-use datafusion::sql::sqlparser::ast::{AssignmentTarget, MergeAction, MergeInsertExpr, ObjectName};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+use quire_binder::marks::{DEFAULT_VALUES, DO_NOTHING};
 
 use crate::syntax::words::{at, is_word, keyword};
-
-const NOTHING: &str = "quire:nothing";
-const DEFAULTS: &str = "quire:default values";
 
 pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     let marked = |span: Span, marker: &str| {
@@ -23,9 +20,9 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
             negated = keyword(tokens.get(i + 1)) == Keyword::NOT;
         } else if keyword(tokens.get(i)) == Keyword::THEN && is_word(tokens.get(i + 1), "DO") && is_word(tokens.get(i + 2), "NOTHING") {
             let action = match negated {
-                true => marked(span, NOTHING),
+                true => marked(span, DO_NOTHING),
                 false => {
-                    let set = [Token::make_keyword("UPDATE"), Token::make_keyword("SET"), Token::make_word(NOTHING, Some('"'))];
+                    let set = [Token::make_keyword("UPDATE"), Token::make_keyword("SET"), Token::make_word(DO_NOTHING, Some('"'))];
                     let set = set.into_iter().chain([Token::Eq, Token::make_keyword("NULL")]);
                     set.map(|token| at(span, token)).collect()
                 }
@@ -36,31 +33,10 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
             && keyword(tokens.get(i + 2)) == Keyword::DEFAULT
             && keyword(tokens.get(i + 3)) == Keyword::VALUES
         {
-            tokens.splice(i + 1..i + 4, marked(span, DEFAULTS));
+            tokens.splice(i + 1..i + 4, marked(span, DEFAULT_VALUES));
         }
         i += 1;
     }
-}
-
-/// DO NOTHING
-pub(crate) fn does_nothing(action: &MergeAction) -> bool {
-    match action {
-        MergeAction::Update(update) => update
-            .assignments
-            .iter()
-            .any(|assignment| matches!(&assignment.target, AssignmentTarget::ColumnName(name) if is_named(name, NOTHING))),
-        MergeAction::Insert(insert) => insert.columns.iter().any(|name| is_named(name, NOTHING)),
-        MergeAction::Delete { .. } => false,
-    }
-}
-
-/// INSERT DEFAULT VALUES
-pub(crate) fn inserts_defaults(insert: &MergeInsertExpr) -> bool {
-    insert.columns.iter().any(|name| is_named(name, DEFAULTS))
-}
-
-fn is_named(name: &ObjectName, wanted: &str) -> bool {
-    name.0.last().and_then(|part| part.as_ident()).is_some_and(|ident| ident.value == wanted)
 }
 
 #[cfg(test)]

@@ -1,31 +1,17 @@
-//! `OVERRIDING SYSTEM VALUE` of an INSERT, which the parser does not know: where it wants partitions or an alias it is given a mark, and only this file
-//! knows of it.
+//! `OVERRIDING SYSTEM VALUE` of an INSERT, which the parser does not know: where it wants partitions or an alias it is given a mark.
 
-use datafusion::sql::sqlparser::ast::{Expr, Insert, Value};
+use datafusion::sql::sqlparser::ast::{Expr, Value};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_binder::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
 
 use crate::syntax::words::{at, is, is_word, word};
-
-const SYSTEM: &str = "quire:overriding_system";
-const USER: &str = "quire:overriding_user";
-
-/// OVERRIDING … VALUE of an INSERT.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Overriding {
-    #[default]
-    None,
-    /// Values given for GENERATED ALWAYS count.
-    System,
-    /// Values given for identity columns do not count.
-    User,
-}
 
 /// Marks an INSERT that says it.
 pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     let Some(i) = tokens.iter().position(|t| is_word(Some(t), "OVERRIDING")) else { return };
     let marker = match tokens.get(i + 1) {
-        next if is_word(next, "SYSTEM") => SYSTEM,
-        next if is_word(next, "USER") => USER,
+        next if is_word(next, "SYSTEM") => OVERRIDING_SYSTEM,
+        next if is_word(next, "USER") => OVERRIDING_USER,
         _ => return,
     };
     if !is_word(tokens.get(i + 2), "VALUE") {
@@ -48,32 +34,7 @@ pub(super) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
 /// Whether an INSERT's partitions are the mark.
 pub(super) fn is_mark(partitions: &[Expr]) -> bool {
     let [Expr::Value(value)] = partitions else { return false };
-    matches!(&value.value, Value::SingleQuotedString(text) if text == SYSTEM || text == USER)
-}
-
-/// Takes the mark from the statement.
-pub(crate) fn take(insert: &mut Insert) -> Overriding {
-    let marker = match (&insert.partitioned, &insert.table_alias) {
-        (Some(marks), _) => match marks.as_slice() {
-            [Expr::Value(value)] => match &value.value {
-                Value::SingleQuotedString(text) => text.clone(),
-                _ => return Overriding::None,
-            },
-            _ => return Overriding::None,
-        },
-        (None, Some(alias)) => alias.alias.value.clone(),
-        (None, None) => return Overriding::None,
-    };
-    let overriding = match marker.as_str() {
-        SYSTEM => Overriding::System,
-        USER => Overriding::User,
-        _ => return Overriding::None,
-    };
-    match insert.partitioned.is_some() {
-        true => insert.partitioned = None,
-        false => insert.table_alias = None,
-    }
-    overriding
+    matches!(&value.value, Value::SingleQuotedString(text) if text == OVERRIDING_SYSTEM || text == OVERRIDING_USER)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use datafusion::sql::sqlparser::dialect::Dialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Span, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Span, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::parser_error;
@@ -16,7 +16,7 @@ use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::syntax::source_text::SourceText;
 use crate::syntax::tokens::{self, Piece};
 use crate::syntax::words::keyword;
-use crate::syntax::{catalog_queries, clauses, depth_limit, long_lists, parenthesized_queries, respelled, result_keys};
+use crate::syntax::{clauses, depth_limit};
 
 /// Characters of SQL text in logs.
 const LOGGED_CHARACTERS: usize = 500;
@@ -63,15 +63,6 @@ pub(crate) fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, 
     split_from(&Arc::<str>::from(sql).into(), from)?.into_iter().map(statement).collect()
 }
 
-/// A view's query as the catalog has it.
-pub(crate) fn stored(sql: &str) -> Result<Statement, ParserError> {
-    let tokens = respelled::of_printed(Tokenizer::new(&PgDialect, sql).tokenize_with_location()?);
-    let mut statement =
-        Parser::new(&PgDialect).with_recursion_limit(depth_limit::PARSER_LEVELS).with_tokens_with_locations(tokens).parse_statement()?;
-    result_keys::respell(&mut statement);
-    Ok(statement)
-}
-
 /// Splits a user's query string. 42601 when it does not parse, 54001 when it is nested too deeply.
 pub(crate) fn split(source: &SourceText) -> Result<Vec<Parsed>, SqlError> {
     split_in(source, None)
@@ -94,23 +85,20 @@ fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) 
         Err(error) => return Err(parser_error(&ParserError::from(error), sql)),
     };
     let kept = if pieces.passwords.is_empty() { source.clone() } else { Arc::<str>::from(masked(sql, &pieces.passwords)).into() };
-    // Asked once: a string of many statements is long.
-    let of_catalogs = catalog_queries::mentions_system_catalog(sql);
     let mut parsed = vec![];
     for piece in pieces.pieces {
-        parsed.extend(commands(sql, piece, of_catalogs, from)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
+        parsed.extend(commands(sql, piece, from)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
     }
     Ok(parsed)
 }
 
-fn commands(sql: &str, piece: Piece, of_catalogs: bool, from: TextSource) -> Result<Vec<Command>, SqlError> {
-    let command = |statement| Command::Sql(Box::new(if of_catalogs { catalog_queries::rewrite(statement) } else { statement }));
+fn commands(sql: &str, piece: Piece, from: TextSource) -> Result<Vec<Command>, SqlError> {
+    let command = |statement| Command::Sql(Box::new(statement));
     Ok(match piece {
         Piece::Sql(tokens) => sql_statements(sql, tokens, from)?.into_iter().map(command).collect(),
         Piece::Pg(statement) => vec![Command::Pg(Arc::new(statement))],
         Piece::Schema(parts) => {
-            let mut parts =
-                parts.into_iter().map(|part| commands(sql, part, of_catalogs, from)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
+            let mut parts = parts.into_iter().map(|part| commands(sql, part, from)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
             let Some(create) = parts.next() else { return Ok(vec![]) };
             let filled = FilledSchema { create, elements: parts.collect() };
             vec![Command::Pg(Arc::new(PgStatement::CreateSchema(Box::new(filled))))]
@@ -121,22 +109,12 @@ fn commands(sql: &str, piece: Piece, of_catalogs: bool, from: TextSource) -> Res
 fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     depth_limit::check(&tokens)?;
     let joins = tokens.iter().filter(|token| keyword(Some(token)) == Keyword::JOIN).count();
-    let (has_parenthesized, has_keys) = (parenthesized_queries::may_have(&tokens), result_keys::may_have(&tokens));
     let parsed = match joins {
         0 | 1 => statements(&PgDialect, tokens),
         _ => statements(&PgDialect, tokens.clone()).or_else(|error| statements(&NestedJoins, tokens).map_err(|_| error)),
     };
-    let mut statements = parsed.map_err(|e| parser_error(&e, sql))?;
+    let statements = parsed.map_err(|e| parser_error(&e, sql))?;
     statements.iter().filter(|statement| from == TextSource::User || !reads_or_changes_rows(statement)).try_for_each(clauses::check)?;
-    if has_parenthesized {
-        statements.iter_mut().for_each(parenthesized_queries::join);
-    }
-    if has_keys {
-        statements.iter_mut().for_each(result_keys::respell);
-    }
-    if sql.len() >= long_lists::TEXT_BYTES_MIN {
-        statements.iter_mut().for_each(long_lists::gather);
-    }
     Ok(statements)
 }
 

@@ -6,25 +6,24 @@ use datafusion::sql::sqlparser::ast::{Statement, TransactionIsolationLevel, Tran
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
-use quire_functions::functions::TERM;
+use quire_binder::marks;
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;
 use crate::syntax::dialect::PgDialect;
-use crate::syntax::function_forms::{ALL_ATTRIBUTES, VARIADIC_MARK};
 use crate::syntax::select_into;
 use crate::syntax::string_constants::printable;
 use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::syntax::{
     clauses, conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_insert,
-    tokens_locking, tokens_only, tokens_sequence, tokens_subscripts, tokens_table,
+    tokens_locking, tokens_only, tokens_queries, tokens_sequence, tokens_subscripts, tokens_table,
 };
 
 /// A statement in the parser's spelling.
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let statement = tokens_table::rewrite(tokens_insert::rewrite(storage_clauses::leave_out(statement)?));
-    let statement = expressions(tokens_subscripts::rewrite(tokens_locking::rewrite(tokens_only::rewrite(statement))));
+    let statement = tokens_insert::rewrite(storage_clauses::leave_out(statement)?);
+    let statement = queries_and_expressions(statement);
     // A type keeps no expression, and the parser takes only plain constants for the labels of an enum.
     let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER) && keyword(statement.get(1)) != Keyword::TYPE;
     let statement = whole_statement(tokens_ddl::rewrite(tokens_sequence::rewrite(statement)))?;
@@ -33,7 +32,12 @@ pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSp
 
 /// A part of a statement that the parser does not know, with types and expressions in its spelling.
 pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    printable(expressions(tokens_subscripts::rewrite(tokens_table::rewrite(part))))
+    printable(queries_and_expressions(part))
+}
+
+fn queries_and_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let tokens = tokens_locking::rewrite(tokens_only::rewrite(tokens_table::rewrite(tokens)));
+    expressions(tokens_subscripts::rewrite(tokens_queries::rewrite(tokens)))
 }
 
 /// The parser's tree of a statement that is a part of one which the parser does not know. Its clauses are checked.
@@ -61,19 +65,6 @@ fn keys_as_lists(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     tokens.splice(open + 1..end, keys);
 }
 
-/// The tokens of a statement that was printed: it has the parser's spelling, but for these parentheses.
-pub(super) fn of_printed(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let mut i = 0;
-    while i < tokens.len() {
-        if matches!(keyword(tokens.get(i)), Keyword::CUBE | Keyword::ROLLUP) && is(tokens.get(i + 1), &Token::LParen) {
-            keys_as_lists(&mut tokens, i + 1);
-        }
-        i += 1;
-    }
-    tokens
-}
-
 /// Spellings that may stand anywhere in a statement.
 fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut i = 0;
@@ -90,6 +81,16 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 if keyword(tokens.get(i + 1)) == Keyword::FROM && is(tokens.get(i.wrapping_sub(1)), &Token::LParen) =>
             {
                 tokens.insert(i + 1, at(span, Token::SingleQuotedString(" ".into())));
+            }
+            // trim(leading x, 'a') is ltrim(x, 'a'): the parser would drop the side.
+            Keyword::TRIM
+                if let side @ (Keyword::LEADING | Keyword::TRAILING) = keyword(tokens.get(i + 2))
+                    && is(tokens.get(i + 1), &Token::LParen)
+                    && closing(&tokens, i + 1).is_some_and(|end| listed(&tokens[i + 2..end]).len() > 1) =>
+            {
+                tokens[i] = word(span, if side == Keyword::LEADING { "ltrim" } else { "rtrim" });
+                let has_from = keyword(tokens.get(i + 3)) == Keyword::FROM;
+                tokens.drain(i + 2..i + 3 + usize::from(has_from));
             }
             // trim(from x)
             Keyword::TRIM if is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i + 2)) == Keyword::FROM => {
@@ -132,15 +133,6 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 let order = if is(tokens.get(i + 1), &Token::Lt) { "ASC" } else { "DESC" };
                 tokens.splice(i..i + 2, [word(span, order)]);
             }
-            // x IN (VALUES (1), (2)): the parser takes VALUES here for a function.
-            Keyword::IN if is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i + 2)) == Keyword::VALUES => {
-                if let Some(end) = closing(&tokens, i + 1) {
-                    tokens.insert(end, at(span, Token::RParen));
-                    let mut select = words(span, "SELECT * FROM");
-                    select.push(at(span, Token::LParen));
-                    tokens.splice(i + 2..i + 2, select);
-                }
-            }
             // x OPERATOR(pg_catalog.=) ANY (…): the parser takes only a plain operator before ANY.
             Keyword::OPERATOR if is(tokens.get(i + 1), &Token::LParen) => {
                 let end = closing(&tokens, i + 1).unwrap_or_default();
@@ -151,7 +143,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             }
             Keyword::CONFLICT if i > 0 && keyword(tokens.get(i - 1)) == Keyword::ON => conflict_target::rewrite(&mut tokens, i),
             Keyword::CURRENT if keyword(tokens.get(i + 1)) == Keyword::OF => current_of::rewrite(&mut tokens, i),
-            // FETCH FIRST (1 + 1) ROWS ONLY is LIMIT (1 + 1): the parser takes only a number. WITH TIES it is the limit that `ties` knows.
+            // FETCH FIRST (1 + 1) ROWS ONLY is LIMIT (1 + 1): the parser takes only a number. WITH TIES is a mark.
             Keyword::FETCH
                 if matches!(keyword(tokens.get(i + 1)), Keyword::FIRST | Keyword::NEXT) && is(tokens.get(i + 2), &Token::LParen) =>
             {
@@ -159,7 +151,10 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 let has_rows = end > i && matches!(keyword(tokens.get(end + 1)), Keyword::ROW | Keyword::ROWS);
                 if has_rows && is_word(tokens.get(end + 2), "WITH") && is_word(tokens.get(end + 3), "TIES") {
                     tokens.splice(end + 1..end + 4, [at(span, Token::RParen)]);
-                    tokens.splice(i..i + 2, [word(span, "LIMIT"), at(span, Token::make_word(TERM, None)), at(span, Token::LParen)]);
+                    tokens.splice(
+                        i..i + 2,
+                        [word(span, "LIMIT"), at(span, Token::make_word(marks::WITH_TIES, None)), at(span, Token::LParen)],
+                    );
                 } else if has_rows && is_word(tokens.get(end + 2), "ONLY") {
                     tokens.drain(end + 1..end + 3);
                     tokens.splice(i..i + 2, [word(span, "LIMIT")]);
@@ -189,7 +184,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             _ if is_word(tokens.get(i), "VARIADIC")
                 && matches!(tokens.get(i.wrapping_sub(1)).map(|t| &t.token), Some(Token::LParen | Token::Comma)) =>
             {
-                tokens[i].token = Token::make_word(VARIADIC_MARK, Some('"'));
+                tokens[i].token = Token::make_word(marks::VARIADIC, Some('"'));
                 tokens.insert(i + 1, at(span, Token::RArrow));
             }
             // SELECT of nothing: one row without columns.
@@ -205,7 +200,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 && is(tokens.get(i + 1), &Token::Period)
                 && is(tokens.get(i + 2), &Token::Mul) =>
             {
-                tokens[i + 2].token = Token::make_word(ALL_ATTRIBUTES, Some('"'));
+                tokens[i + 2].token = Token::make_word(marks::ALL_FIELDS, Some('"'));
             }
             // t.*::t, as PostgreSQL writes a row of t.
             _ if tokens[i].token == Token::Period && is(tokens.get(i + 1), &Token::Mul) && is(tokens.get(i + 2), &Token::DoubleColon) => {
@@ -222,16 +217,6 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     tokens[i].token = Token::Comma;
                     tokens[i + escape].token = Token::Comma;
                 }
-            }
-            // '1 day'::interval PRECEDING: the parser expects no cast there.
-            Keyword::PRECEDING | Keyword::FOLLOWING
-                if i > 2
-                    && tokens[i - 2].token == Token::DoubleColon
-                    && matches!(tokens[i - 3].token, Token::SingleQuotedString(_) | Token::Number(..)) =>
-            {
-                tokens.insert(i, at(span, Token::RParen));
-                tokens.insert(i - 3, at(span, Token::LParen));
-                i += 2;
             }
             // integer ARRAY, integer ARRAY[4]
             Keyword::ARRAY if i > 0 && is_number_or_text(keyword(tokens.get(i - 1))) && !is(tokens.get(i + 1), &Token::LParen) => {
@@ -256,13 +241,45 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 tokens.swap(i, i + 1);
                 tokens.insert(i + 1, at(span, Token::DoubleColon));
             }
-            // (VALUES (1, 2)) as a value, likewise.
-            Keyword::VALUES if is(tokens.get(i + 1), &Token::LParen) && is_value(&tokens[..i]) => as_select(&mut tokens, i),
+            // '5' PRECEDING: the parser would take the constant for an interval, and expect no cast behind it.
+            Keyword::PRECEDING | Keyword::FOLLOWING if let Some(distance) = quoted_distance(&tokens[..i]) => {
+                tokens.insert(i, at(span, Token::RParen));
+                tokens.insert(distance, at(span, Token::LParen));
+            }
+            // pg_catalog.substring(…): behind a schema these words are plain names.
+            Keyword::SUBSTRING
+            | Keyword::SUBSTR
+            | Keyword::CEIL
+            | Keyword::FLOOR
+            | Keyword::POSITION
+            | Keyword::OVERLAY
+            | Keyword::EXTRACT
+                if is(tokens.get(i.wrapping_sub(1)), &Token::Period) && is(tokens.get(i + 1), &Token::LParen) =>
+            {
+                tokens[i].token = Token::make_word(&tokens[i].token.to_string().to_lowercase(), Some('"'));
+            }
             _ => {}
         }
         i += 1;
     }
     tokens
+}
+
+/// Where a frame's distance begins that ends with these tokens, if it is a quoted constant with or without a cast.
+fn quoted_distance(before: &[TokenWithSpan]) -> Option<usize> {
+    let is_of_cast = |token: &TokenWithSpan| match token.token {
+        Token::Word(_) => {
+            !matches!(keyword(Some(token)), Keyword::AND | Keyword::OR | Keyword::AS | Keyword::PRECEDING | Keyword::FOLLOWING)
+        }
+        _ => matches!(token.token, Token::DoubleColon | Token::Period),
+    };
+    let constant = before.iter().rposition(|token| !is_of_cast(token))?;
+    let (opening, cast) = (keyword(before.get(constant.checked_sub(1)?)), &before[constant + 1..]);
+    let is_bound = matches!(opening, Keyword::ROWS | Keyword::RANGE | Keyword::GROUPS | Keyword::BETWEEN)
+        || opening == Keyword::AND
+            && matches!(keyword(before.get(constant.checked_sub(2)?)), Keyword::PRECEDING | Keyword::FOLLOWING | Keyword::ROW);
+    let is_quoted = matches!(before[constant].token, Token::SingleQuotedString(_));
+    (is_bound && is_quoted && cast.first().is_none_or(|first| first.token == Token::DoubleColon)).then_some(constant)
 }
 
 /// Where the name of a function stands whose columns are listed behind this AS, without a name for the relation.
@@ -330,100 +347,6 @@ fn ends_value(before: &[TokenWithSpan]) -> bool {
         Some(Token::Number(..) | Token::SingleQuotedString(_) | Token::RParen | Token::RBracket | Token::Placeholder(_)) => true,
         _ => false,
     }
-}
-
-/// Whether what begins after these tokens stands in parentheses where a value does, and no relation.
-fn is_value(before: &[TokenWithSpan]) -> bool {
-    let Some(last) = before.iter().rposition(|t| t.token != Token::LParen) else { return false };
-    let in_parentheses = last + 1 < before.len();
-    let operator = |token: Option<&TokenWithSpan>| {
-        matches!(
-            token.map(|t| &t.token),
-            Some(
-                Token::Eq
-                    | Token::Neq
-                    | Token::Lt
-                    | Token::LtEq
-                    | Token::Gt
-                    | Token::GtEq
-                    | Token::Plus
-                    | Token::Minus
-                    | Token::Mul
-                    | Token::Div
-                    | Token::Mod
-                    | Token::StringConcat
-                    | Token::Pipe
-                    | Token::Ampersand
-                    | Token::Caret
-                    | Token::Sharp
-                    | Token::ShiftLeft
-                    | Token::ShiftRight
-            )
-        )
-    };
-    let value = match keyword(before.get(last)) {
-        Keyword::SELECT | Keyword::WHEN | Keyword::THEN | Keyword::ELSE | Keyword::AND | Keyword::OR | Keyword::BETWEEN => true,
-        Keyword::ANY | Keyword::SOME | Keyword::WHERE | Keyword::HAVING | Keyword::RETURNING | Keyword::NOT => true,
-        // Not UNION ALL.
-        Keyword::ALL => last > 0 && operator(before.get(last - 1)),
-        _ => operator(before.get(last)) || before[last].token == Token::Comma && is_in_select_list(&before[..last]),
-    };
-    in_parentheses && value
-}
-
-/// Whether what follows these tokens is an item of a SELECT, and no relation of its FROM.
-fn is_in_select_list(before: &[TokenWithSpan]) -> bool {
-    let mut depth = 0;
-    let clause = before.iter().rev().find(|t| {
-        depth += i32::from(t.token == Token::RParen) - i32::from(t.token == Token::LParen);
-        depth < 0 || depth == 0 && matches!(keyword(Some(t)), Keyword::SELECT | Keyword::FROM | Keyword::USING)
-    });
-    keyword(clause) == Keyword::SELECT
-}
-
-/// `VALUES (1, 2)` at a position as a SELECT. One row may be of what stands around it; a list of several is a relation.
-fn as_select(tokens: &mut Vec<TokenWithSpan>, at_values: usize) {
-    let span = tokens[at_values].span;
-    let Some(end) = closing(tokens, at_values + 1) else { return };
-    if is(tokens.get(end + 1), &Token::Comma) || matches!(keyword(tokens.get(end + 1)), Keyword::ORDER | Keyword::LIMIT | Keyword::OFFSET) {
-        let mut depth = 0usize;
-        let after = tokens.iter().enumerate().skip(at_values).find_map(|(i, token)| match token.token {
-            Token::LParen => {
-                depth += 1;
-                None
-            }
-            Token::RParen if depth == 0 => Some(i),
-            Token::RParen => {
-                depth -= 1;
-                None
-            }
-            _ => None,
-        });
-        let Some(after) = after else { return };
-        tokens.insert(after, at(span, Token::RParen));
-        let mut select = words(span, "SELECT * FROM");
-        select.push(at(span, Token::LParen));
-        tokens.splice(at_values..at_values, select);
-        return;
-    }
-    let mut select = vec![word(span, "SELECT")];
-    let (mut depth, mut column) = (0usize, 1);
-    let mut named = |out: &mut Vec<TokenWithSpan>| {
-        out.push(word(span, "AS"));
-        out.push(at(span, Token::make_word(&format!("column{column}"), Some('"'))));
-        column += 1;
-    };
-    for token in &tokens[at_values + 2..end] {
-        match token.token {
-            Token::LParen | Token::LBracket => depth += 1,
-            Token::RParen | Token::RBracket => depth = depth.saturating_sub(1),
-            Token::Comma if depth == 0 => named(&mut select),
-            _ => {}
-        }
-        select.push(token.clone());
-    }
-    named(&mut select);
-    tokens.splice(at_values..=end, select);
 }
 
 /// Statements that begin, end or are built differently.
@@ -505,9 +428,9 @@ mod tests {
     fn what_the_parser_lacks_is_respelled() {
         check("ABORT; TABLE t", "ROLLBACK; SELECT * FROM t");
         check("SET LOCAL SCHEMA 's'", "SET LOCAL search_path = 's'");
-        check("SELECT 1 WHERE 1 IN (VALUES (1), (2))", "SELECT 1 WHERE 1 IN (SELECT * FROM (VALUES (1), (2)))");
-        check("UPDATE t SET (a, b) = (VALUES (f(1, 2), 'x'))", "UPDATE t SET (a, b) = (SELECT f(1, 2) AS \"column1\", 'x' AS \"column2\")");
-        check("SELECT 1 WHERE 1 = ANY (VALUES (1), (2))", "SELECT 1 WHERE 1 = ANY(SELECT * FROM (VALUES (1), (2)))");
+        check("SELECT 1 WHERE 1 IN (VALUES (1), (2))", "SELECT 1 WHERE 1 IN (VALUES (1), (2))");
+        check("UPDATE t SET (a, b) = (VALUES (f(1, 2), 'x'))", "UPDATE t SET (a, b) = (VALUES (f(1, 2), 'x'))");
+        check("SELECT 1 WHERE 1 = ANY (VALUES (1), (2))", "SELECT 1 WHERE 1 = ANY(VALUES (1), (2))");
         check("SELECT 1 UNION ALL (VALUES (1))", "SELECT 1 UNION ALL (VALUES (1))");
         check("SELECT EXISTS (SELECT), x ISNULL, 1 AS isnull", "SELECT EXISTS (SELECT 1), x IS NULL, 1 AS isnull");
         check("SELECT (a).*, (a[1]).*, t.*::t FROM t", "SELECT (a).\"quire:all\", (a[1]).\"quire:all\", t::t FROM t");

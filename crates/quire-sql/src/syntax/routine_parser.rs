@@ -272,7 +272,7 @@ impl Reader<'_> {
             } else if self.word("RETURN") {
                 let value = &self.tokens[self.at..];
                 expression(value)?;
-                body = Some(BodySyntax::Parsed(format!("SELECT {}", as_text(value))));
+                body = Some(BodySyntax::Parsed(format!("SELECT {} AS \"{}\"", as_text(value), quire_binder::stored::RETURNED)));
                 self.at = self.tokens.len();
             } else if self.words(&["BEGIN", "ATOMIC"]) {
                 let end = self.tokens.len().saturating_sub(1).max(self.at);

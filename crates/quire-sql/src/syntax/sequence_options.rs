@@ -11,7 +11,6 @@ use crate::base::errors::syntax_error;
 use crate::base::oids::new_oid;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::identifiers::split;
-use crate::syntax::type_names::sql_type;
 
 /// The options given, each at most once.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -129,7 +128,7 @@ impl SequenceOptions {
         Ok(match keyword {
             Keyword::AS => {
                 let data_type = parser.parse_data_type()?;
-                sql_type(&data_type).and_then(|ty| set(&mut self.ty, ty))
+                quire_binder::Type::held_as(&data_type).and_then(|ty| set(&mut self.ty, ty))
             }
             Keyword::INCREMENT => {
                 let _by = parser.parse_keyword(Keyword::BY);

@@ -214,7 +214,7 @@ pub(super) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     }
 }
 
-/// Likewise that of a table's access method.
+/// Checks the name of a table's access method.
 pub(super) fn access_method(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "heap" => Ok(()),

@@ -3,102 +3,8 @@
 //! The two other strengths have a mark before the table's name: `FOR NO KEY UPDATE OF t` is `FOR UPDATE OF "quire:key".t`, and `FOR KEY SHARE`
 //! is `FOR SHARE OF "quire:key"`.
 
-use datafusion::sql::sqlparser::ast::{Ident, LockClause, LockType, NonBlock, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
-use quire_types::LockMode;
-
-use crate::syntax::identifiers::fold;
-
-const KEY_MARK: &str = "quire:key";
-/// In the place of the table's name: the clause is that of a query around this one.
-const INHERITED_MARK: &str = "quire:inherited";
-
-/// What a locking clause does about a row that another transaction has locked. Of several clauses for one table the greatest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum LockWait {
-    Wait,
-    SkipLocked,
-    NoWait,
-}
-
-/// How a locking clause locks rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct RowLock {
-    /// One of the four from `ForKeyShare` to `ForUpdate`.
-    pub(crate) mode: LockMode,
-    pub(crate) wait: LockWait,
-}
-
-impl RowLock {
-    /// What two clauses for one table come to.
-    pub(crate) fn and(self, other: RowLock) -> RowLock {
-        RowLock { mode: self.mode.max(other.mode), wait: self.wait.max(other.wait) }
-    }
-
-    /// The words behind FOR.
-    pub(crate) fn strength(self) -> &'static str {
-        match self.mode {
-            LockMode::ForKeyShare => "KEY SHARE",
-            LockMode::ForShare => "SHARE",
-            LockMode::ForNoKeyUpdate => "NO KEY UPDATE",
-            _ => "UPDATE",
-        }
-    }
-
-    /// The clause for a subquery or a view in the FROM of the query that locks.
-    pub(crate) fn inherited(self) -> LockClause {
-        let lock_type = if self.mode >= LockMode::ForNoKeyUpdate { LockType::Update } else { LockType::Share };
-        let key = matches!(self.mode, LockMode::ForKeyShare | LockMode::ForNoKeyUpdate).then_some(KEY_MARK);
-        let marks: Vec<Ident> = key.into_iter().chain([INHERITED_MARK]).map(|mark| Ident::with_quote('"', mark)).collect();
-        let nonblock = match self.wait {
-            LockWait::Wait => None,
-            LockWait::SkipLocked => Some(NonBlock::SkipLocked),
-            LockWait::NoWait => Some(NonBlock::Nowait),
-        };
-        LockClause { lock_type, of: Some(ObjectName::from(marks)), nonblock }
-    }
-}
-
-/// What a clause of the syntax tree says.
-pub(crate) struct Clause {
-    pub(crate) lock: RowLock,
-    /// The one item of FROM that it applies to.
-    pub(crate) of: Option<String>,
-    /// It was made by [`RowLock::inherited`].
-    pub(crate) is_inherited: bool,
-}
-
-impl Clause {
-    pub(crate) fn read(clause: &LockClause) -> Clause {
-        let mut parts: Vec<String> = clause.of.iter().flat_map(|name| &name.0).filter_map(|part| part.as_ident()).map(fold).collect();
-        let has = |mark: &str| parts.iter().any(|part| part == mark);
-        let (is_weaker, is_inherited) = (has(KEY_MARK), has(INHERITED_MARK));
-        let mode = match (clause.lock_type == LockType::Update, is_weaker) {
-            (true, false) => LockMode::ForUpdate,
-            (true, true) => LockMode::ForNoKeyUpdate,
-            (false, false) => LockMode::ForShare,
-            (false, true) => LockMode::ForKeyShare,
-        };
-        let wait = match clause.nonblock {
-            None => LockWait::Wait,
-            Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
-            Some(NonBlock::Nowait) => LockWait::NoWait,
-        };
-        Clause { lock: RowLock { mode, wait }, of: parts.pop().filter(|name| name != KEY_MARK && name != INHERITED_MARK), is_inherited }
-    }
-
-    pub(crate) fn applies_to(&self, name: Option<&str>) -> bool {
-        self.of.is_none() || self.of.as_deref() == name
-    }
-}
-
-/// The printed text of a query, with the strengths of its locking clauses in PostgreSQL's words.
-pub(crate) fn unmarked(sql: &str) -> String {
-    [("UPDATE", "NO KEY UPDATE"), ("SHARE", "KEY SHARE")].into_iter().fold(sql.to_string(), |sql, (parsed, written)| {
-        let marked = format!("FOR {parsed} OF \"{KEY_MARK}\"");
-        sql.replace(&format!("{marked}."), &format!("FOR {written} OF ")).replace(&marked, &format!("FOR {written}"))
-    })
-}
+use quire_binder::marks::KEY_LOCK;
 
 /// Marks the weaker strengths; `OF a, b` becomes two clauses; a LIMIT that comes after the clauses goes before them.
 pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -193,7 +99,7 @@ fn clauses(tokens: &[TokenWithSpan], start: usize, (strength, is_weaker): Streng
             out.push(word("OF"));
         }
         if is_weaker {
-            out.push(TokenWithSpan { token: Token::make_word(KEY_MARK, Some('"')), span });
+            out.push(TokenWithSpan { token: Token::make_word(KEY_LOCK, Some('"')), span });
             out.extend((!name.is_empty()).then_some(TokenWithSpan { token: Token::Period, span }));
         }
         out.extend(name.iter().cloned());
@@ -213,13 +119,13 @@ mod tests {
         let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().unwrap();
         let tokens = tokens.into_iter().filter(|t| !matches!(t.token, datafusion::sql::sqlparser::tokenizer::Token::Whitespace(_)));
         let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(super::rewrite(tokens.collect()));
-        assert_eq!(super::unmarked(&parser.parse_statement().unwrap().to_string()), expected);
+        assert_eq!(parser.parse_statement().unwrap().to_string(), expected);
     }
 
     #[test]
     fn clauses_are_respelled() {
-        check("SELECT a FROM t FOR NO KEY UPDATE", "SELECT a FROM t FOR NO KEY UPDATE");
-        check("SELECT a FROM t FOR KEY SHARE OF t NOWAIT", "SELECT a FROM t FOR KEY SHARE OF t NOWAIT");
+        check("SELECT a FROM t FOR NO KEY UPDATE", "SELECT a FROM t FOR UPDATE OF \"quire:key\"");
+        check("SELECT a FROM t FOR KEY SHARE OF t NOWAIT", "SELECT a FROM t FOR SHARE OF \"quire:key\".t NOWAIT");
         check("INSERT INTO u SELECT a FROM t FOR UPDATE RETURNING a", "INSERT INTO u SELECT a FROM t FOR UPDATE RETURNING a");
         check(
             "SELECT a FROM t, u FOR UPDATE OF t, u SKIP LOCKED",

@@ -1,6 +1,5 @@
 //! `ONLY t` in FROM, UPDATE and the like, in the parser's spelling: `t WITH ORDINALITY`, which no table can have otherwise. `t*` is `t`.
 
-use datafusion::sql::sqlparser::ast::TableFactor;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -9,22 +8,10 @@ use crate::syntax::words::{closing, is, is_word, keyword, word};
 /// Functions that have FROM among their arguments. There, and behind IS DISTINCT FROM, `a * b` is a product.
 const FROM_VALUE: [&str; 4] = ["EXTRACT", "OVERLAY", "SUBSTRING", "TRIM"];
 
-/// Whether a relation is to show its own rows alone.
-pub(crate) fn is_only(factor: &TableFactor) -> bool {
-    matches!(factor, TableFactor::Table { args: None, with_ordinality: true, .. })
-}
-
-/// Makes one show its own rows alone.
-pub(crate) fn make_only(factor: &mut TableFactor) {
-    if let TableFactor::Table { with_ordinality, .. } = factor {
-        *with_ordinality = true;
-    }
-}
-
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     // Of these the parser knows it, or it says nothing.
     const OTHERS: [&str; 6] = ["ALTER", "TRUNCATE", "LOCK", "GRANT", "REVOKE", "VACUUM"];
-    if OTHERS.iter().any(|first| is_word(tokens.first(), first)) || is_word(tokens.first(), "CREATE") && !is_word(tokens.get(1), "TABLE") {
+    if OTHERS.iter().any(|first| is_word(tokens.first(), first)) && !is_word(tokens.get(1), "POLICY") {
         return tokens;
     }
     // For each parenthesis that is open, whether a FROM in it comes before a value.

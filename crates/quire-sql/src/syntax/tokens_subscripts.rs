@@ -1,32 +1,25 @@
 //! `SET a[2] = 5`, `SET j['key'][0] = 5` and `SET a[1:2] = '{…}'`, which the parser takes for nothing: calls that say what is set where, as
 //! `SET a = quire_part(2, 5)`. What they mean is decided where the column is known.
 
-use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+use quire_binder::marks::{INSERTED_PART, PART, SLICE};
 
-use crate::SqlError;
-use crate::syntax::expressions::parse_sql_expression;
 use crate::syntax::string_constants::spelled;
 use crate::syntax::words::{at, is, keyword, word};
-
-/// What is set within a column: the places on the way to it, and the value.
-pub(crate) const PART: &str = "quire_part";
-/// Items of an array that are set: a text that has a letter for each bound that is given and `-` for each other, the bounds, and the items.
-pub(crate) const SLICE: &str = "quire_slice";
-
-/// Before the call that sets a part, as far as the value, in the name of a column that INSERT gives a part of. Only this file knows.
-const SUBSCRIPTS: &str = "quire:part:";
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut i = 0;
     while i < tokens.len() {
-        if keyword(tokens.get(i)) == Keyword::INSERT && keyword(tokens.get(i + 1)) == Keyword::INTO {
+        if matches!([i, i + 1].map(|at| keyword(tokens.get(at))), [Keyword::INSERT, Keyword::INTO] | [Keyword::THEN, Keyword::INSERT]) {
             inserted(&mut tokens, i + 2);
         }
         if keyword(tokens.get(i)) == Keyword::SET {
             let mut target = i + 1;
             loop {
+                if is(tokens.get(target), &Token::LParen) {
+                    inserted(&mut tokens, target);
+                }
                 respell(&mut tokens, target);
                 let end = value_end(&tokens, target);
                 if !is(tokens.get(end), &Token::Comma) {
@@ -66,7 +59,7 @@ fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
         let span = tokens[next].span;
         let (function, arguments) = called(span, subscripts);
         let written = |argument: &Vec<TokenWithSpan>| argument.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ");
-        let text = format!("{SUBSCRIPTS}{function}({}", arguments.iter().map(written).collect::<Vec<_>>().join(", "));
+        let text = format!("{INSERTED_PART}{function}({}", arguments.iter().map(written).collect::<Vec<_>>().join(", "));
         tokens.splice(next..close, [at(span, Token::Period), at(span, Token::make_word(&text, Some('"')))]);
         end = end + 2 - (close - next);
         next += 2;
@@ -179,22 +172,6 @@ fn value_end(tokens: &[TokenWithSpan], from: usize) -> usize {
         }
     }
     tokens.len()
-}
-
-/// Whether a name of an INSERT stands for a part of a column.
-pub(crate) fn is_part(name: &str) -> bool {
-    name.starts_with(SUBSCRIPTS)
-}
-
-/// The call that SET has for the same part: the name says it as far as the value.
-pub(crate) fn part_of(subscripts: &str, value: Expr) -> Result<Expr, SqlError> {
-    let mut call = parse_sql_expression(&format!("{}, NULL)", &subscripts[SUBSCRIPTS.len()..]))?;
-    if let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = &mut call
-        && let Some(last) = list.args.last_mut()
-    {
-        *last = FunctionArg::Unnamed(FunctionArgExpr::Expr(value));
-    }
-    Ok(call)
 }
 
 #[cfg(test)]

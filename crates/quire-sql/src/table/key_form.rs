@@ -20,7 +20,7 @@ use quire_types::{ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::table::unique_key::arrow_error;
-use crate::values::{self, Home};
+use crate::values::{self, TimeContext};
 
 /// The class of errors that a value is the reason of.
 const DATA_EXCEPTION: &str = "22";
@@ -139,19 +139,19 @@ impl KeyForm {
     }
 
     /// `Key (lower(email))=(x) already exists.`
-    pub(crate) fn describe(&self, key: &ArrayRef, row: usize, home: &Home<'_>) -> String {
+    pub(crate) fn describe(&self, key: &ArrayRef, row: usize, home: &TimeContext<'_>) -> String {
         let parser = self.encoder.parser();
         let parts = self.encoder.convert_rows([parser.parse(key.as_binary::<i32>().value(row))]).unwrap_or_default();
         format!("{} already exists.", self.shown(&parts, home))
     }
 
     /// `Key (lower(email))=(x)`, of the parts' values in a row.
-    pub(crate) fn described(&self, parts: &[ArrayRef], home: &Home<'_>) -> Result<String, SqlError> {
+    pub(crate) fn described(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> Result<String, SqlError> {
         let typed = parts.iter().zip(&self.keys).map(|(part, (_, ty))| arrow::compute::cast(part, &ty.arrow()));
         Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, home))
     }
 
-    fn shown(&self, parts: &[ArrayRef], home: &Home<'_>) -> String {
+    fn shown(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> String {
         let names = self.names.get().map_or("", String::as_str);
         let shown = parts.iter().zip(&self.keys).map(|(part, (_, ty))| {
             if part.is_null(0) {

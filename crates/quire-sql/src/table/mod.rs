@@ -22,6 +22,7 @@ pub(crate) mod read_set_keys;
 pub(crate) mod row_places;
 pub(crate) mod scan_exec;
 pub(crate) mod statistics;
+pub(crate) mod stored_comparisons;
 pub(crate) mod stored_keys;
 mod strip_reader;
 mod term_lookup;

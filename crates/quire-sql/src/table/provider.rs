@@ -24,6 +24,7 @@ use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
 use crate::table::read_set::ReadsOf;
 use crate::table::scan_exec::{Expected, ScanExec};
+use crate::table::stored_comparisons::with_bare_columns;
 
 /// One table at one snapshot.
 pub(crate) struct QuireTable {
@@ -47,11 +48,6 @@ impl QuireTable {
     /// The same rows, read as a part of those that tables above show.
     pub(crate) fn placed(self, placed: Vec<Placed>) -> QuireTable {
         QuireTable { placed, ..self }
-    }
-
-    /// The same rows for the scan of another provider of the table: with its place among partitions, and its refusal.
-    pub(crate) fn in_place_of(self, other: &QuireTable) -> QuireTable {
-        QuireTable { placed: other.placed.clone(), refusal: other.refusal.clone().or(self.refusal), ..self }
     }
 
     /// The same rows with their ids as one more column, for statements that delete or lock some of them.
@@ -191,6 +187,7 @@ impl QuireTable {
             let mut expected = Expected { table: self.statistics(), selectivity: 1.0 };
             let filters = match conjunction(filters.to_vec()) {
                 Some(filter) => {
+                    let filter = with_bare_columns(filter)?;
                     expected.selectivity = quire_optimizer::selectivity(&filter, &schema, &Estimate::of_table(&expected.table));
                     let filter = with_in_lists(state.create_physical_expr(filter, &schema)?, &self.schema)?;
                     split_conjunction(&filter).into_iter().cloned().collect()

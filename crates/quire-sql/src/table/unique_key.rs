@@ -16,7 +16,7 @@ use quire_types::{ColumnId, KeyAssert, SqlType, TableDef};
 
 use crate::table::key_form::KeyForm;
 use crate::table::lookup::equal_rows;
-use crate::values::Home;
+use crate::values::TimeContext;
 use crate::{SqlError, values};
 
 /// A key of a table: a unique constraint or index, or an index that is not unique.
@@ -198,7 +198,7 @@ impl UniqueKey {
     }
 
     /// `Key (a, b)=(1, x) already exists.`
-    pub(crate) fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, home: &Home<'_>) -> String {
+    pub(crate) fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, home: &TimeContext<'_>) -> String {
         if let Some(form) = &self.form {
             return form.describe(keys.column(0), row, home);
         }

@@ -5,11 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
-use datafusion::sql::sqlparser::ast::{Ident, TableWithJoins};
 use parking_lot::RwLock;
-
-use crate::names::planner_schema::PlannerSchema;
-use crate::syntax::queries;
 
 /// Those of a session, by number.
 #[derive(Default)]
@@ -34,13 +30,6 @@ impl EphemeralRelations {
 pub(crate) struct EphemeralRelation {
     all: Arc<EphemeralRelations>,
     pub(crate) number: u64,
-}
-
-impl EphemeralRelation {
-    /// For FROM, under a name.
-    pub(crate) fn named(&self, alias: Ident) -> TableWithJoins {
-        queries::table(PlannerSchema::Ephemeral.relation(&self.number.to_string()), Some(alias))
-    }
 }
 
 impl Drop for EphemeralRelation {

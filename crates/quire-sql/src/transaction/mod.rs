@@ -31,6 +31,7 @@ pub(crate) mod restricted_settings;
 pub(crate) mod row_events;
 pub(crate) mod row_handles;
 pub(crate) mod row_locks;
+pub(crate) mod row_security;
 pub(crate) mod scope;
 mod sequence_blocks;
 pub(crate) mod sequences;

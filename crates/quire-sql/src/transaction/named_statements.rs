@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::base::result::WireType;
+use crate::base::wire_type::WireType;
 use crate::syntax::source_text::SourceText;
 use crate::transaction::cursor_places::CursorPlace;
 

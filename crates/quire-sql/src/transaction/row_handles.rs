@@ -14,11 +14,12 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::common::cast::as_int64_array;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility};
+use quire_binder::tree::{LockWait, RowLock};
 use quire_client::IfLocked;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
-use crate::syntax::tokens_locking::{LockWait, RowLock};
+
 use crate::table::page_reader::PageColumns;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::row_locks::{FoundRows, row_key};
@@ -133,13 +134,12 @@ impl Hash for RowLocker {
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MakeHandles {
     table: TableId,
-    pub(crate) locker: RowLocker,
     signature: Signature,
 }
 
 impl MakeHandles {
-    pub(crate) fn new(table: TableId, locker: RowLocker) -> MakeHandles {
-        MakeHandles { table, locker, signature: Signature::variadic_any(Volatility::Immutable) }
+    pub(crate) fn new(table: TableId) -> MakeHandles {
+        MakeHandles { table, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 }
 

@@ -7,17 +7,17 @@ use std::sync::{Arc, Weak};
 
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
-use datafusion::execution::{FunctionRegistry, SessionState};
+use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
 use quire_scan::OwnRows;
-use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId, UserFunctions};
+use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId};
 
 use crate::SqlError;
 use crate::base::options::SessionOptions;
 use crate::base::settings::SharedSettings;
-use crate::names::user_function::{Calls, UserFunction};
+use crate::names::user_function::Calls;
 use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
@@ -113,8 +113,6 @@ pub(crate) struct ScopeCell {
     pub(crate) trigger_depth: Arc<AtomicI32>,
     /// Who runs the functions that expressions call.
     pub(crate) calls: Arc<Calls>,
-    /// Those that the planner was last told of.
-    functions: Mutex<Arc<UserFunctions>>,
 }
 
 impl ScopeCell {
@@ -159,7 +157,6 @@ impl ScopeCell {
             imported: Arc::default(),
             trigger_depth: Arc::default(),
             calls: Arc::default(),
-            functions: Mutex::default(),
         }
     }
 
@@ -232,7 +229,6 @@ impl ScopeCell {
     pub(crate) fn set(&self, scope: Scope) {
         self.moments.begin_transaction(scope.began);
         self.types.set(scope.catalog.clone());
-        self.tell_functions(&scope.catalog.functions);
         *self.scope.write() = scope;
     }
 
@@ -242,21 +238,6 @@ impl ScopeCell {
         if !scope.own.is_empty() {
             scope.own = Arc::default();
         }
-    }
-
-    /// The planner finds functions by their ids.
-    fn tell_functions(&self, functions: &Arc<UserFunctions>) {
-        let mut told = self.functions.lock();
-        if Arc::ptr_eq(&told, functions) || told.0.is_empty() && functions.0.is_empty() {
-            return;
-        }
-        let Some(state) = self.state() else { return };
-        let mut state = state.write();
-        for function in UserFunction::all(functions, &told, &self.calls) {
-            // A name that is not there yet is none that is taken.
-            state.register_udf(Arc::new(function)).ok();
-        }
-        *told = functions.clone();
     }
 
     /// With what statements of functions share with those that call them.

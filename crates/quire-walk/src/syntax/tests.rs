@@ -88,3 +88,15 @@ fn what_a_visitor_changes_stays() {
     let changed = "WITH w AS (SELECT a FROM t WHERE b = n) SELECT a + n FROM w JOIN u ON u.x = (SELECT max(c) FROM v) ORDER BY n";
     assert_eq!(statement.to_string(), changed);
 }
+
+fn visit_expressions_mut(statement: &mut Statement, change: impl FnMut(&mut Expr) -> ControlFlow<()>) -> ControlFlow<()> {
+    VisitMut::visit(statement, &mut Expressions(change))
+}
+
+impl<E, F: FnMut(&mut Expr) -> ControlFlow<E>> VisitorMut for Expressions<F> {
+    type Break = E;
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<E> {
+        self.0(expr)
+    }
+}

@@ -3,14 +3,14 @@
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
-use datafusion::logical_expr::{Expr, ScalarUDF};
+use datafusion::logical_expr::ScalarUDF;
 use quire_types::{RangeOver, SqlType, range_bytes};
 
 use super::{Points, Spans, collected, multirange, over_of, range};
 use crate::SqlError;
-use crate::functions::column_builders::Row;
-use crate::functions::native::Call;
-use crate::functions::overloads::{Form, Function, Gives, Kind, form, variadic};
+use crate::functions::base::column_builders::Row;
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Form, Function, Gives, Kind, form, variadic};
 use crate::values::ranges::{Bound, Span, merged, read};
 
 use Kind::{Date, Exact, Int4, Int8, Text, Timestamp, Timestamptz};
@@ -41,11 +41,6 @@ pub fn range_constructor(name: &str) -> Option<ScalarUDF> {
 }
 
 const RANGE_OF_VALUE: &str = "quire_range_of_value";
-
-/// The range of a value alone, of the type that another expression has.
-pub fn range_of_value(range: Expr, value: Expr) -> Expr {
-    of_value().call(vec![range, value])
-}
 
 pub(super) fn of_value() -> ScalarUDF {
     let run: fn(&Call) -> Result<ArrayRef> = |call| {

@@ -7,27 +7,23 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::{RangeOver, SqlType, range_bytes};
 
-use super::column_builders::Row;
-use super::native::{Call, no_function_of, sql_error};
 use crate::SqlError;
+use crate::functions::base::column_builders::Row;
+use crate::functions::base::native::{Call, no_function_of, sql_error};
 use crate::values::ranges::{self, Point, Span};
-use crate::values::{ColumnBuilder, Home, cast_to};
+use crate::values::{ColumnBuilder, TimeContext, cast_to};
 
 mod constructors;
-pub use constructors::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS, range_constructor, range_of_value};
+pub use constructors::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS, range_constructor};
 mod operators;
-pub use operators::{
-    RANGE_ADJACENT, RANGE_BEFORE, RANGE_COMMON, RANGE_CONTAINS, RANGE_DIFFERENCE, RANGE_NOT_LEFT, RANGE_NOT_RIGHT, RANGE_OVERLAPS,
-    RANGE_UNION,
-};
-mod parts;
-pub use parts::RANGES_OF;
 
-pub(super) fn udfs() -> Vec<ScalarUDF> {
+mod parts;
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
     constructors::udfs().into_iter().chain(parts::udfs()).collect()
 }
 
-pub(super) fn operators() -> Vec<ScalarUDF> {
+pub(crate) fn operators() -> Vec<ScalarUDF> {
     operators::udfs().into_iter().chain([parts::ranges_of(), constructors::of_value()]).collect()
 }
 
@@ -103,7 +99,7 @@ impl Spans {
 struct Points(Option<(ArrayRef, SqlType)>);
 
 impl Points {
-    fn of(array: &ArrayRef, field: &Field, over: RangeOver, home: &Home<'_>) -> Result<Points> {
+    fn of(array: &ArrayRef, field: &Field, over: RangeOver, home: &TimeContext<'_>) -> Result<Points> {
         if *array.data_type() == DataType::Null {
             return Ok(Points(None));
         }
@@ -123,7 +119,7 @@ fn collected(call: &Call, rows: impl Iterator<Item = Row<Vec<Span>>>) -> Result<
     let ty = ty.ok_or_else(|| DataFusionError::Internal("a function of ranges gives ranges".into()))?;
     let mut column = ColumnBuilder::for_rows(ty, call.rows);
     let mut counted = 0;
-    for row in super::column_builders::wanted(rows) {
+    for row in crate::functions::base::column_builders::wanted(rows) {
         match row.map_err(sql_error)? {
             Some(spans) => column.append_spans(&spans),
             None => column.append_null(),

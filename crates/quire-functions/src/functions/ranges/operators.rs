@@ -7,29 +7,29 @@ use quire_types::{RangeOver, SqlType};
 
 use super::{Spans, collected, over_of, same};
 use crate::SqlError;
-use crate::functions::column_builders::bools;
-use crate::functions::native::Call;
-use crate::functions::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::column_builders::bools;
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::values::ranges::{Span, are_adjacent, common, contains, difference, ends_no_later, is_left_of, meet, merged, starts_no_earlier};
 
 /// `a @> b`
-pub const RANGE_CONTAINS: &str = "quire_range_contains";
+const RANGE_CONTAINS: &str = "quire_range_contains";
 /// `a && b`
-pub const RANGE_OVERLAPS: &str = "quire_range_overlaps";
+const RANGE_OVERLAPS: &str = "quire_range_overlaps";
 /// `a << b`
-pub const RANGE_BEFORE: &str = "quire_range_before";
+const RANGE_BEFORE: &str = "quire_range_before";
 /// `a &< b`
-pub const RANGE_NOT_RIGHT: &str = "quire_range_not_right";
+const RANGE_NOT_RIGHT: &str = "quire_range_not_right";
 /// `a &> b`
-pub const RANGE_NOT_LEFT: &str = "quire_range_not_left";
+const RANGE_NOT_LEFT: &str = "quire_range_not_left";
 /// `a -|- b`
-pub const RANGE_ADJACENT: &str = "quire_range_adjacent";
+const RANGE_ADJACENT: &str = "quire_range_adjacent";
 /// `a + b`
-pub const RANGE_UNION: &str = "quire_range_union";
+const RANGE_UNION: &str = "quire_range_union";
 /// `a * b`
-pub const RANGE_COMMON: &str = "quire_range_common";
+const RANGE_COMMON: &str = "quire_range_common";
 /// `a - b`
-pub const RANGE_DIFFERENCE: &str = "quire_range_difference";
+const RANGE_DIFFERENCE: &str = "quire_range_difference";
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let truth = |name, run| Function::udf(name, vec![form(&[Kind::Any, Kind::Any], Gives::Is(Kind::Bool), run)]);

@@ -10,9 +10,9 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::{SqlType, range_bytes};
 
 use super::{Spans, collected, given, over_of, range};
-use crate::functions::column_builders::bools;
-use crate::functions::native::{Call, no_function_of, sql_error};
-use crate::functions::overloads::{Function, Gives, Kind, each1, form};
+use crate::functions::base::column_builders::bools;
+use crate::functions::base::native::{Call, no_function_of, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
 use crate::functions::strings;
 use crate::values::ColumnBuilder;
 use crate::values::ranges::{Point, Span, column_of, common, hull, merged, read};
@@ -20,7 +20,7 @@ use crate::values::ranges::{Point, Span, column_of, common, hull, merged, read};
 use Kind::{Bool, Multirange, Range, Text};
 
 /// The ranges of a multirange, as an array: what `unnest` makes rows of.
-pub const RANGES_OF: &str = "quire_ranges_of";
+const RANGES_OF: &str = "quire_ranges_of";
 
 type Run = fn(&Call) -> Result<ArrayRef>;
 

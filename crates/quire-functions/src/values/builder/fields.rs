@@ -4,7 +4,7 @@ use arrow::array::{ArrowPrimitiveType, PrimitiveBuilder, StringViewBuilder};
 use quire_types::SqlType;
 
 use super::{ColumnBuilder, Inner};
-use crate::values::{Home, ValueError, plain_forms};
+use crate::values::{TimeContext, ValueError, plain_forms};
 
 /// Values that go to Arrow's builder in one call, and wait on the stack until then.
 const GATHERED: usize = 64;
@@ -33,7 +33,7 @@ impl ColumnBuilder {
     /// Appends each field as [`ColumnBuilder::append_text`] would. The caller has made sure that `text` has no zero byte.
     ///
     /// An error comes with the position of its field.
-    pub fn append_fields(&mut self, text: &str, fields: &[FieldRange], home: &Home<'_>) -> Result<(), (usize, ValueError)> {
+    pub fn append_fields(&mut self, text: &str, fields: &[FieldRange], home: &TimeContext<'_>) -> Result<(), (usize, ValueError)> {
         let plain = match (&mut self.inner, self.ty) {
             (Inner::Int2(b), _) => append_numbers(b, text, fields, |text| i16::try_from(plain_forms::integer(text)?).ok()),
             (Inner::Int4(b), _) => append_numbers(b, text, fields, |text| i32::try_from(plain_forms::integer(text)?).ok()),

@@ -4,7 +4,7 @@ use super::fields::{DATE, DAY, ERA, Fields, HALF_DAY, HOUR, MINUTE, MONTH, SECON
 use super::parts::{Kind, parts};
 use super::words::{Label, Word, word};
 use super::zones::Zone;
-use super::{DAY_MICROS, Home, MICROS, Wrong, civil_from_days};
+use super::{DAY_MICROS, MICROS, TimeContext, Wrong, civil_from_days};
 
 /// The Julian day of 1970-01-01.
 const JULIAN_EPOCH: i64 = 2_440_588;
@@ -30,7 +30,7 @@ pub(super) struct Moment {
 }
 
 /// Reads a date, a time on it, or both.
-pub(super) fn read_moment(text: &str, home: &Home<'_>) -> Result<Said, Wrong> {
+pub(super) fn read_moment(text: &str, home: &TimeContext<'_>) -> Result<Said, Wrong> {
     let mut reader = Reader::new(home, false);
     reader.read(text)?;
     if let Some(special) = reader.special.take() {
@@ -45,12 +45,12 @@ pub(super) fn read_moment(text: &str, home: &Home<'_>) -> Result<Said, Wrong> {
 }
 
 /// Reads a time of day, in microseconds since midnight. It may have a date and a zone, which say nothing.
-pub(super) fn read_time(text: &str, home: &Home<'_>) -> Result<i64, Wrong> {
+pub(super) fn read_time(text: &str, home: &TimeContext<'_>) -> Result<i64, Wrong> {
     read_zoned_time(text, home).map(|(time, ..)| time)
 }
 
 /// Likewise, with what clocks show on the day that is named, and with the seconds east of UTC, where the text says these.
-pub(super) fn read_zoned_time(text: &str, home: &Home<'_>) -> Result<(i64, Option<i64>, Option<i64>), Wrong> {
+pub(super) fn read_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i64, Option<i64>, Option<i64>), Wrong> {
     let mut reader = Reader::new(home, true);
     reader.read(text)?;
     let fields = &reader.fields;
@@ -68,7 +68,7 @@ pub(super) fn read_zoned_time(text: &str, home: &Home<'_>) -> Result<(i64, Optio
 }
 
 struct Reader<'a, 'b> {
-    home: &'b Home<'a>,
+    home: &'b TimeContext<'a>,
     /// A time of day is wanted: numbers are times.
     time_only: bool,
     fields: Fields,
@@ -80,7 +80,7 @@ struct Reader<'a, 'b> {
 }
 
 impl<'a, 'b> Reader<'a, 'b> {
-    fn new(home: &'b Home<'a>, time_only: bool) -> Reader<'a, 'b> {
+    fn new(home: &'b TimeContext<'a>, time_only: bool) -> Reader<'a, 'b> {
         let fields = Fields { order: home.style().order, ..Fields::default() };
         Reader { home, time_only, fields, label: None, afternoon: None, zone: None, special: None }
     }

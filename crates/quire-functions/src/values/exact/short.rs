@@ -43,10 +43,20 @@ impl Short {
     }
 
     pub(crate) fn divide(self, divisor: Short) -> Option<Short> {
-        let scale = quotient_scale(self.leading(), divisor.leading(), self.scale.max(divisor.scale));
+        let scale = self.quotient_scale(divisor);
         let power = power_of_ten((scale + divisor.scale).checked_sub(self.scale)?)?;
         let magnitude = multiply_divide(self.unscaled.unsigned_abs(), power, divisor.unscaled.unsigned_abs())?;
         Some(Short { unscaled: signed(magnitude, (self.unscaled < 0) != (divisor.unscaled < 0))?, scale })
+    }
+
+    /// The scale that PostgreSQL gives a quotient.
+    pub(crate) fn quotient_scale(self, divisor: Short) -> usize {
+        quotient_scale(self.leading(), divisor.leading(), self.scale.max(divisor.scale))
+    }
+
+    pub(crate) fn remainder(self, divisor: Short) -> Option<Short> {
+        let scale = self.scale.max(divisor.scale);
+        Some(Short { unscaled: self.lengthened(scale)?.checked_rem(divisor.lengthened(scale)?)?, scale })
     }
 
     /// The weight and the value of the first digit to the base of 10,000, in which PostgreSQL keeps a numeric.

@@ -23,13 +23,6 @@ impl Divisor {
         let remainder = dividend - quotient * self.value;
         if remainder >= self.value { (quotient + 1, remainder - self.value) } else { (quotient, remainder) }
     }
-
-    /// The quotient, with a half rounded up.
-    #[inline]
-    pub(crate) fn rounded(&self, dividend: u128) -> u128 {
-        let (quotient, remainder) = self.div_rem(dividend);
-        quotient + u128::from(remainder >= self.value - remainder)
-    }
 }
 
 /// Every number of so many digits fits into 128 bits with its sign.

@@ -3,7 +3,7 @@
 use super::read::{HOUR, MINUTE, SECOND, Unit, parse_interval};
 use crate::values::interval_text::write_interval;
 use crate::values::style::IntervalForm;
-use crate::values::{Home, ValueError};
+use crate::values::{TimeContext, ValueError};
 
 /// The fields that a type can name, the largest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +43,7 @@ impl Fields {
 
 /// A text read as an interval of these fields, written back without what they have no room for. `digits` are those of a second's fraction.
 pub fn interval_within(text: &str, fields: Option<Fields>, digits: Option<u32>) -> Result<String, ValueError> {
-    let mut value = parse_interval(text, fields, &Home::unknown())?;
+    let mut value = parse_interval(text, fields, &TimeContext::unknown())?;
     let micros = value.nanoseconds / 1000;
     let (months, days, micros) = match fields.map(|fields| fields.last) {
         Some(Field::Year) => (value.months / 12 * 12, 0, 0),

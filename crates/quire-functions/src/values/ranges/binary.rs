@@ -4,7 +4,7 @@ use quire_types::{RangeOver, SqlType};
 
 use super::{Bound, Point, Span, column_of, merged};
 use crate::values::binary::{days_bytes, exactly, micros_bytes, numeric_text, read_date, read_timestamp};
-use crate::values::{Home, ValueError, exact, parse_binary, write_binary};
+use crate::values::{TimeContext, ValueError, exact, parse_binary, write_binary};
 
 const EMPTY: u8 = 0x01;
 const LOWER_INCLUSIVE: u8 = 0x02;
@@ -107,7 +107,7 @@ fn receive_range(over: RangeOver, bytes: &mut &[u8]) -> Result<Option<Span>, Val
 fn receive_point(over: RangeOver, bytes: &[u8]) -> Result<Point, ValueError> {
     Ok(match over {
         RangeOver::User { element, .. } => {
-            let value = parse_binary(element.ty(), bytes, &Home::unknown())?;
+            let value = parse_binary(element.ty(), bytes, &TimeContext::unknown())?;
             Point::of(&value, 0, element.ty()).ok_or_else(short)?
         }
         RangeOver::Int4 => Point::Whole(i32::from_be_bytes(exactly(bytes)?).into()),

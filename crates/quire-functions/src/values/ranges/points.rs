@@ -12,7 +12,7 @@ use arrow::datatypes::{
 use quire_types::SqlType;
 
 use super::Point;
-use crate::values::{ColumnBuilder, Home, exact, without_case, write_binary};
+use crate::values::{ColumnBuilder, TimeContext, exact, without_case, write_binary};
 
 /// Whether a user may define ranges over a type.
 pub fn may_bound_ranges(ty: SqlType) -> bool {
@@ -148,7 +148,7 @@ pub(crate) fn column_of(ty: SqlType, points: impl Iterator<Item = Option<Point>>
         for point in points {
             let form = if let Some(Point::Value { form, .. }) = point { Some(form) } else { None };
             // It was a value when it was written.
-            if form.is_none_or(|form| column.append_binary(&form, &Home::unknown()).is_err()) {
+            if form.is_none_or(|form| column.append_binary(&form, &TimeContext::unknown()).is_err()) {
                 column.append_null();
             }
         }

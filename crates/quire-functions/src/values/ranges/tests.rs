@@ -2,18 +2,18 @@ use arrow::array::{Array, ArrayRef};
 use quire_types::{RangeOver, SqlType};
 
 use super::{canonical, key, merged, read, write};
-use crate::values::{Home, parse_binary, parse_text, write_binary, write_text};
+use crate::values::{TimeContext, parse_binary, parse_text, write_binary, write_text};
 
 /// A value in text as it is shown again, or why it is none.
 fn shown(ty: SqlType, text: &str) -> String {
-    let value: ArrayRef = match parse_text(ty, text, &Home::unknown()) {
+    let value: ArrayRef = match parse_text(ty, text, &TimeContext::unknown()) {
         Ok(value) => value,
         Err(error) => return error.detail.unwrap_or(error.message),
     };
     let (mut out, mut binary) = (vec![], vec![]);
     write_text(&value, 0, ty, &mut out);
     write_binary(&value, 0, ty, &mut binary);
-    let again = parse_binary(ty, &binary, &Home::unknown()).expect("what was sent");
+    let again = parse_binary(ty, &binary, &TimeContext::unknown()).expect("what was sent");
     assert_eq!(again.to_data(), value.to_data(), "{text}");
     String::from_utf8(out).expect("text")
 }
@@ -65,7 +65,7 @@ fn multiranges_are_read_and_written() {
 #[test]
 fn bytes_sort_as_the_ranges_do() {
     let bytes = |over: RangeOver, text: &str| {
-        let spans = super::parse(SqlType::Multirange(over), over, text, &Home::unknown()).expect("ranges");
+        let spans = super::parse(SqlType::Multirange(over), over, text, &TimeContext::unknown()).expect("ranges");
         let bytes = write(over, &spans);
         assert_eq!(read(over, &bytes), spans);
         bytes
@@ -117,7 +117,7 @@ fn bytes_sort_as_ranges_of_users_do() {
     ] {
         let over = over(element);
         let bytes = sorted.map(|text| {
-            let spans = super::parse(SqlType::Range(over), over, text, &Home::unknown()).expect("a range");
+            let spans = super::parse(SqlType::Range(over), over, text, &TimeContext::unknown()).expect("a range");
             let bytes = write(over, &spans);
             assert_eq!(read(over, &bytes), spans, "{element} {text}");
             key(over, &bytes).to_vec()
@@ -129,7 +129,7 @@ fn bytes_sort_as_ranges_of_users_do() {
 #[test]
 fn sets_are_made_of_sets() {
     let over = RangeOver::Numeric;
-    let set = |text: &str| super::parse(SqlType::Multirange(over), over, text, &Home::unknown()).expect("ranges");
+    let set = |text: &str| super::parse(SqlType::Multirange(over), over, text, &TimeContext::unknown()).expect("ranges");
     let check = |spans: Vec<super::Span>, expected: &str| assert_eq!(spans, set(expected));
     let (a, b) = (set("{[1,5),[7,9],(20,)}"), set("{(2,3],[8,21]}"));
     check(super::common(&a, &b), "{(2,3],[8,9],(20,21]}");

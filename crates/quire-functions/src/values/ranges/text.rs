@@ -11,7 +11,7 @@ use quire_types::{RangeOver, SqlType};
 use super::{Bound, Point, Span, column_of, merged};
 use crate::values::builder::int;
 use crate::values::datetime::{parse_date, parse_timestamp, write_date, write_timestamp};
-use crate::values::{Home, Style, ValueError, exact, is_blank, parse_text, write_styled};
+use crate::values::{Style, TimeContext, ValueError, exact, is_blank, parse_text, write_styled};
 
 /// Metadata key on the column of a `tstzrange`: the zone in which its bounds are shown.
 const ZONE: &str = "quire.zone";
@@ -91,7 +91,7 @@ fn write_point(over: RangeOver, point: Option<&Point>, style: Style, zone: &str,
 }
 
 /// The spans of a value in text.
-pub(in crate::values) fn parse(ty: SqlType, over: RangeOver, text: &str, home: &Home<'_>) -> Result<Vec<Span>, ValueError> {
+pub(in crate::values) fn parse(ty: SqlType, over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Vec<Span>, ValueError> {
     match ty {
         SqlType::Multirange(_) => {
             let ranges = ranges_of(text)?.into_iter().map(|range| parse_range(over, range, home));
@@ -106,7 +106,7 @@ fn malformed(what: &str, text: &str, detail: &str) -> ValueError {
     ValueError { detail: Some(detail.to_string()), ..error }
 }
 
-fn parse_range(over: RangeOver, text: &str, home: &Home<'_>) -> Result<Option<Span>, ValueError> {
+fn parse_range(over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Option<Span>, ValueError> {
     let malformed = |detail: &str| malformed("range", text, detail);
     let trimmed = text.trim_start_matches(is_blank);
     if let Some((word, rest)) = trimmed.split_at_checked(5).filter(|(word, _)| word.eq_ignore_ascii_case("empty")) {
@@ -150,7 +150,7 @@ fn bound_text(text: &str) -> Option<(Option<String>, &str)> {
     None
 }
 
-fn parse_point(over: RangeOver, text: &str, home: &Home<'_>) -> Result<Point, ValueError> {
+fn parse_point(over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Point, ValueError> {
     let element = over.element();
     Ok(match over {
         RangeOver::User { .. } => {

@@ -13,7 +13,7 @@ use crate::dml::copy_format::decode_json::JsonDecoder;
 use crate::dml::copy_format::decode_parquet::ParquetDecoder;
 use crate::dml::copy_format::decode_text::TextDecoder;
 use crate::dml::copy_format::options::{CopyError, CopyFormat, CopyOptions};
-use crate::values::{ColumnBuilder, Home, ValueError, with_digits};
+use crate::values::{ColumnBuilder, TimeContext, ValueError, with_digits};
 
 /// A line or tuple longer than this is taken for a mistake (a quote that is never closed).
 pub(super) const LINE_BYTES_MAX: usize = 256 << 20;
@@ -40,7 +40,7 @@ pub(super) struct Decoded {
     pub(super) table: String,
     pub(super) columns: Vec<ColumnDef>,
     /// Where and when its dates and times are.
-    pub(super) home: Home<'static>,
+    pub(super) home: TimeContext<'static>,
     pub(super) schema: SchemaRef,
     pub(super) builders: Vec<ColumnBuilder>,
     /// Whole rows in the builders.
@@ -51,7 +51,12 @@ pub(super) struct Decoded {
 
 impl CopyDecoder {
     /// Of that data, which is read at `home`.
-    pub(crate) fn new(options: CopyOptions, table: String, columns: Vec<ColumnDef>, home: Home<'static>) -> Result<CopyDecoder, SqlError> {
+    pub(crate) fn new(
+        options: CopyOptions,
+        table: String,
+        columns: Vec<ColumnDef>,
+        home: TimeContext<'static>,
+    ) -> Result<CopyDecoder, SqlError> {
         let text = TextDecoder::new(&options, &columns)?;
         let format = match options.format {
             CopyFormat::Binary => Format::Binary(BinaryDecoder::default()),

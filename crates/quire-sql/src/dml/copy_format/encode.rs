@@ -16,7 +16,7 @@ use crate::dml::copy_format::decode_binary::SIGNATURE;
 use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::UTF8_MARK;
-use crate::values::{Home, Output, Printer, Style};
+use crate::values::{Output, Printer, Style, TimeContext};
 
 /// The type of a CopyData message.
 const COPY_DATA: u8 = b'd';
@@ -32,7 +32,7 @@ pub(crate) struct CopyEncoder {
     names: Vec<String>,
     types: Vec<SqlType>,
     force_quote: Vec<bool>,
-    home: Home<'static>,
+    home: TimeContext<'static>,
     parquet: Option<Box<ParquetEncoder>>,
     style: Style,
     /// What the client wants, unless it is UTF-8.
@@ -42,7 +42,7 @@ pub(crate) struct CopyEncoder {
 }
 
 impl CopyEncoder {
-    pub(crate) fn new(options: CopyOptions, schema: &Schema, style: Style, home: Home<'static>) -> Result<CopyEncoder, SqlError> {
+    pub(crate) fn new(options: CopyOptions, schema: &Schema, style: Style, home: TimeContext<'static>) -> Result<CopyEncoder, SqlError> {
         let names: Vec<String> = schema.fields().iter().map(|f| f.name().clone()).collect();
         let types: Vec<SqlType> = schema.fields().iter().map(|f| SqlType::of_field(f).unwrap_or(SqlType::Text)).collect();
         let columns: Vec<ColumnDef> = names.iter().zip(&types).map(|(name, ty)| ColumnDef::new(ColumnId(0), name, *ty)).collect();

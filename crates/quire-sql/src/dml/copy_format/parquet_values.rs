@@ -16,7 +16,7 @@ use quire_functions::functions::{as_json, input_text};
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, SqlType, list_items};
 
-use crate::values::{Arrays, DAY_MICROS, Home, ValueError, coerce};
+use crate::values::{Arrays, DAY_MICROS, TimeContext, ValueError, coerce};
 
 /// Months, days and milliseconds.
 pub(super) const INTERVAL_BYTES: i32 = 12;
@@ -33,7 +33,7 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
 }
 
 /// Converts as an assignment does. What is nested, and no list for an array, is taken as JSON.
-pub(super) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+pub(super) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
         // An entry that the column refuses is an error only if a row has it, which the way through all rows finds out.
         if (1..values.len()).contains(&coded.values().len())
@@ -151,7 +151,7 @@ fn in_range(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
 }
 
 /// What a type's input function takes for nested values.
-fn by_json(values: &ArrayRef, to: SqlType, home: &Home<'_>) -> Result<ArrayRef, ValueError> {
+fn by_json(values: &ArrayRef, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let field = Arc::new(Field::new("", values.data_type().clone(), true));
     let options = EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(AsInSql));
     let mut encoder = make_encoder(&field, values, &options).map_err(unfit)?;
@@ -210,7 +210,7 @@ impl EncoderFactory for AsInSql {
                 let to =
                     if matches!(scalar, DataType::FixedSizeBinary(UUID_BYTES | INTERVAL_BYTES)) { SqlType::Text } else { SqlType::Bytea };
                 let values = scalars(&values.slice(0, values.len()), to).map_err(|error| ArrowError::JsonError(error.message))?;
-                as_json(&values, &Field::new("", values.data_type().clone(), true), &Home::new("UTC", 0))?
+                as_json(&values, &Field::new("", values.data_type().clone(), true), &TimeContext::new("UTC", 0))?
             }
         };
         Ok(Some(NullableEncoder::new(Box::new(Texts(texts)), values.logical_nulls())))
@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     fn read(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, &'static str> {
-        assigned(&values, &ColumnDef::new(ColumnId(1), "c", ty), &Home::unknown()).map_err(|error| error.code)
+        assigned(&values, &ColumnDef::new(ColumnId(1), "c", ty), &TimeContext::unknown()).map_err(|error| error.code)
     }
 
     #[test]

@@ -8,7 +8,7 @@ use quire_types::{ColumnDef, ColumnId, SqlType};
 use crate::SqlError;
 use crate::dml::copy_format::encode::tests::bodies;
 use crate::dml::copy_format::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
-use crate::values::{Home, Style};
+use crate::values::{Style, TimeContext};
 
 fn columns(types: &[SqlType]) -> Vec<ColumnDef> {
     let column = |(i, ty): (usize, &SqlType)| ColumnDef::new(ColumnId(i as u32 + 1), format!("c{i}"), *ty);
@@ -16,7 +16,7 @@ fn columns(types: &[SqlType]) -> Vec<ColumnDef> {
 }
 
 fn decode(options: &CopyOptions, types: &[SqlType], data: &[u8], cut: usize) -> Result<RecordBatch, SqlError> {
-    let mut decoder = CopyDecoder::new(options.clone(), "t".into(), columns(types), Home::unknown())?;
+    let mut decoder = CopyDecoder::new(options.clone(), "t".into(), columns(types), TimeContext::unknown())?;
     for piece in data.chunks(cut.max(1)) {
         decoder.push(piece)?;
     }
@@ -32,7 +32,7 @@ fn show(result: Result<RecordBatch, SqlError>) -> String {
                 CopyOptions { null: Some("∅".into()), ..CopyOptions::new(CopyFormat::Text) },
                 &batch.schema(),
                 Style::default(),
-                Home::unknown(),
+                TimeContext::unknown(),
             )
             .unwrap();
             String::from_utf8(bodies(&encoder.encode(&batch).unwrap()).concat()).unwrap().replace('\t', ",").trim_end().replace('\n', ";")
@@ -71,7 +71,7 @@ fn text_is_read_as_in_postgres() {
 
 #[test]
 fn dates_and_times_are_read_where_the_session_is() {
-    let home = Home::new("Asia/Tokyo", 1_719_810_367_000_000);
+    let home = TimeContext::new("Asia/Tokyo", 1_719_810_367_000_000);
     let types = [SqlType::Timestamptz, SqlType::Date];
     let mut decoder = CopyDecoder::new(CopyOptions::new(CopyFormat::Text), "t".into(), columns(&types), home).unwrap();
     decoder.push(b"now\ttoday\n2024-01-01 12:00\ttomorrow\n").map_err(SqlError::from).unwrap();
@@ -114,7 +114,7 @@ fn bad_bytes_and_options_are_said() {
     assert_eq!((bad.code, bad.context.as_deref()), ("22021", Some("COPY t, line 1")));
     let nul = decode(&CopyOptions::new(CopyFormat::Csv), &TYPES, b"1,a\0b\n", 100).unwrap_err();
     assert_eq!(nul.code, "22021");
-    let code = |o: CopyOptions| CopyDecoder::new(o, "t".into(), columns(&TYPES), Home::unknown()).err().map(|e| e.code);
+    let code = |o: CopyOptions| CopyDecoder::new(o, "t".into(), columns(&TYPES), TimeContext::unknown()).err().map(|e| e.code);
     assert_eq!(code(CopyOptions { quote: Some('\''), ..CopyOptions::new(CopyFormat::Text) }), Some("0A000"));
     assert_eq!(code(CopyOptions { delimiter: Some('"'), ..CopyOptions::new(CopyFormat::Csv) }), Some("22023"));
     assert_eq!(code(CopyOptions { force_null: vec!["nope".into()], ..CopyOptions::new(CopyFormat::Csv) }), Some("42703"));
@@ -200,14 +200,14 @@ proptest! {
         let mut builders: Vec<_> = types.iter().map(|t| crate::values::ColumnBuilder::new(*t)).collect();
         for (int, text, bool) in &rows {
             for (builder, value) in builders.iter_mut().zip([int.map(|v| v.to_string()), text.clone(), bool.map(|v| v.to_string())]) {
-                match value { Some(v) => builder.append_text(&v, &Home::unknown()).unwrap(), None => builder.append_null() }
+                match value { Some(v) => builder.append_text(&v, &TimeContext::unknown()).unwrap(), None => builder.append_null() }
             }
         }
         let arrays: Vec<_> = builders.iter_mut().map(|b| b.finish()).collect();
         let fields: Vec<_> = columns(&types).iter().map(|c| c.ty.field(&c.name, true)).collect();
         let batch = RecordBatch::try_new(std::sync::Arc::new(arrow::datatypes::Schema::new(fields)), arrays).unwrap();
         let options = CopyOptions::new([CopyFormat::Text, CopyFormat::Csv, CopyFormat::Binary][format]);
-        let mut encoder = CopyEncoder::new(options.clone(), &batch.schema(), Style::default(), Home::unknown()).unwrap();
+        let mut encoder = CopyEncoder::new(options.clone(), &batch.schema(), Style::default(), TimeContext::unknown()).unwrap();
         let mut data = bodies(&encoder.header().unwrap()).concat();
         data.extend_from_slice(&bodies(&encoder.encode(&batch).unwrap()).concat());
         data.extend_from_slice(&bodies(&encoder.finish().unwrap()).concat());

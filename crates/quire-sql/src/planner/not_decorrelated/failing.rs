@@ -11,15 +11,14 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction};
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, Filter, LogicalPlan, Projection, lit};
-use quire_functions::functions::CAST;
+use quire_functions::functions::{CAST, Typed};
 use quire_optimizer::{USER_FUNCTION, checked_operands, is_once};
 use quire_types::SqlType;
 use quire_walk::Walk;
 
-use crate::planner::node_expressions::expr_has_subquery;
-use crate::planner::operands::operand_field;
+use crate::lower::query::COMPARED_ROWS;
+use crate::lower::query::correlation::expr_has_subquery;
 use crate::planner::scalar_subqueries::query_of;
-use crate::syntax::in_lists;
 
 /// What the outer query asks of a subquery.
 #[derive(Clone, Copy, PartialEq)]
@@ -40,8 +39,7 @@ pub(super) fn fails_on_other_rows(subquery: &LogicalPlan, asked: Asked) -> bool 
 /// `read` are the columns that the nodes above read. The optimizer drops the others, such as the unused columns of a view.
 fn fails_below(node: &LogicalPlan, mut read: HashSet<Column>, asked: Asked) -> bool {
     // `(a, b) IN (SELECT …)` has become an EXISTS over this relation. PostgreSQL, too, computes an uncorrelated subquery for all its rows.
-    if matches!(node, LogicalPlan::SubqueryAlias(rows) if rows.alias.table() == in_lists::ROWS && rows.input.all_out_ref_exprs().is_empty())
-    {
+    if matches!(node, LogicalPlan::SubqueryAlias(rows) if rows.alias.table() .starts_with(COMPARED_ROWS)) {
         return false;
     }
     let inputs = node.inputs();
@@ -80,7 +78,7 @@ fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
         let Expr::ScalarFunction(call) = expr else { return has_checked_column() };
         match (call.name(), call.args.as_slice()) {
             (CAST, [value, Expr::Literal(to, _)]) => {
-                let from = operand_field(value, schema).ok().and_then(|field| SqlType::of_field(&field));
+                let from = Typed::of(&call.func).and_then(|typed| SqlType::of_field(&typed.arguments()[0]));
                 let to = to.try_as_str().flatten().and_then(SqlType::parse_name);
                 value.any_column_refs() && !from.zip(to).is_some_and(|(from, to)| is_safe_cast(from, to))
             }
@@ -109,7 +107,7 @@ fn is_never_zero(operand: &Expr) -> bool {
     fn uncast(expr: &Expr) -> &Expr {
         if let Expr::Cast(cast) = expr { uncast(&cast.expr) } else { expr }
     }
-    matches!(uncast(operand), Expr::ScalarFunction(call) if call.name() == "nullif" && call.args.last().map(uncast).is_some_and(is_zero))
+    matches!(uncast(operand), Expr::ScalarFunction(call) if call.name().ends_with("nullif") && call.args.last().map(uncast).is_some_and(is_zero))
 }
 
 /// Whether a cast takes every value.

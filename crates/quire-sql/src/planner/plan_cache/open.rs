@@ -20,16 +20,15 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
 use datafusion::logical_expr_common::casts::try_cast_literal_to_type;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast::{Statement, Value};
-use quire_functions::functions::cast_scalar;
+use quire_binder::{Type, tree};
+
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
 use quire_walk::{PlanWalk, Walk};
 
-use crate::planner::equal_floats::is_float_zero;
-use crate::planner::plan_cache::literals;
-use crate::planner::plan_cache::statement_key::Asked;
-use crate::values::Home;
+use crate::planner::plan_cache::literals::{self, Class, Literal};
+use crate::planner::plan_cache::statement_key::PlanKey;
+use crate::values::{TimeContext, parse_text};
 
 /// A plan with more is made for its own literals.
 const LITERALS_MAX: usize = 64;
@@ -55,9 +54,9 @@ struct Items {
 /// A statement's literals.
 #[derive(Clone, Copy)]
 struct Given<'a> {
-    literals: &'a [Value],
+    literals: &'a [Literal],
     /// Where the session is: so a moment's text is read. None of them is one that says `now`.
-    home: &'a Home<'a>,
+    home: &'a TimeContext<'a>,
 }
 
 /// A constant of a plan: what the planner makes of literals, which are placeholders in it.
@@ -69,26 +68,24 @@ pub(super) struct Constant {
 }
 
 /// A statement with other literals of the same kinds, and these; `None` if its plan is not to be opened.
-pub(super) fn stand_in(asked: &Asked) -> Option<(Statement, Vec<Value>)> {
+pub(super) fn stand_in(asked: &PlanKey) -> Option<(tree::Query, Vec<Literal>)> {
     if !(1..=LITERALS_MAX).contains(&asked.literals.len()) {
         return None;
     }
     let others = literals::stand_ins(&asked.literals)?;
-    let mut statement = asked.shape.clone();
-    literals::put(&mut statement, &others);
-    Some((statement, others))
+    Some((literals::put(&asked.shape, &others), others))
 }
 
 /// Opens the plan that was made of a statement, `resolved` and then `optimized`, by that of its [`stand_in`]; `None` if it holds for the statement's
 /// own literals only.
 pub(super) fn opened(
     context: &SessionContext,
-    asked: &Asked,
-    (stand_in, others): (LogicalPlan, &[Value]),
+    asked: &PlanKey,
+    (stand_in, others): (LogicalPlan, &[Literal]),
     resolved: &LogicalPlan,
     optimized: &LogicalPlan,
 ) -> Option<OpenPlan> {
-    let home = Home::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
+    let home = TimeContext::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
     let given = Given { literals: &asked.literals, home: &home };
     let plan = with_literals_open(stand_in, others, given).ok()??;
     let own = |placeholder: &Placeholder| read_literal(placeholder, given);
@@ -115,8 +112,8 @@ impl OpenPlan {
     }
 
     /// The values of its constants for a statement's literals; `None` if one of them is none of its type, or two of them would make another plan.
-    pub(super) fn values(&self, literals: &[Value], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
-        let home = Home::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
+    pub(super) fn values(&self, literals: &[Literal], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
+        let home = TimeContext::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
         let given = Given { literals, home: &home };
         let values = self.constants.iter().map(|constant| constant.value(given, config)).collect::<Option<Vec<Expr>>>()?;
         self.items.are_unlike(&values).then_some(values)
@@ -130,7 +127,7 @@ impl Items {
         let mut add = |expr: &Expr| {
             if let Expr::Placeholder(placeholder) = expr {
                 items.open.extend(number(placeholder).filter(|number| !items.open.contains(number)));
-            } else if let Some(Expr::Literal(value, _)) = computed(expr, Given { literals: &[], home: &Home::unknown() }, config) {
+            } else if let Some(Expr::Literal(value, _)) = computed(expr, Given { literals: &[], home: &TimeContext::unknown() }, config) {
                 items.others.extend(constants.iter().filter_map(|constant| value.cast_to(&constant.data_type).ok()));
             }
         };
@@ -190,22 +187,30 @@ fn read_literal(placeholder: &Placeholder, given: Given<'_>) -> Option<Expr> {
     read(given.literals.get(number(placeholder)?)?, placeholder.field.as_ref()?.data_type(), given.home).map(lit)
 }
 
-/// A literal as a value of a type, if it is one.
-fn read(literal: &Value, data_type: &DataType, home: &Home<'_>) -> Option<ScalarValue> {
-    let (Value::Number(text, _) | Value::SingleQuotedString(text)) = literal else { return None };
-    let value = ScalarValue::Utf8(Some(text.clone()));
-    let value = match SqlType::of_arrow(data_type)? {
-        SqlType::Text if matches!(literal, Value::SingleQuotedString(_)) => value.cast_to(data_type),
-        SqlType::Text | SqlType::Bool | SqlType::Array(_) => return None,
-        // It would be rounded, and then be the same as others.
-        SqlType::Numeric { scale, .. } if text.split_once('.').is_some_and(|(_, fraction)| fraction.len() > scale as usize) => return None,
-        ty => cast_scalar(&value, ty, home),
+/// A literal as a value of an Arrow type, if that type holds it without loss.
+fn read(literal: &Literal, data_type: &DataType, home: &TimeContext<'_>) -> Option<ScalarValue> {
+    let text = match &literal.value {
+        tree::Constant::Integer(number) => number.to_string(),
+        tree::Constant::Text(text) => text.to_string(),
+        _ => return None,
     };
-    value.ok().filter(|value| !value.is_null() && value.data_type() == *data_type)
+    let ty = SqlType::of_arrow(data_type)?;
+    let is_lossless = match (&literal.class, ty) {
+        (Class::Text | Class::Pattern { .. } | Class::Uuid, ty) => ty == SqlType::Text,
+        (Class::Whole, SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. }) => true,
+        (Class::Whole | Class::Fraction(_), SqlType::Float8 | SqlType::NUMERIC) => true,
+        (Class::Whole | Class::Fraction(_), SqlType::Float4) => text.parse::<f32>().map(f64::from) == text.parse(),
+        (Class::Fraction(_), SqlType::Numeric { scale, .. }) => text.split_once('.')?.1.len() <= scale as usize,
+        (Class::Date | Class::Midnight, SqlType::Date) | (Class::Date | Class::Midnight | Class::Moment, SqlType::Timestamptz) => true,
+        (Class::Date | Class::Midnight | Class::Moment, SqlType::Timestamp) => literal.ty != Type::TIMESTAMPTZ || home.zone() == "UTC",
+        _ => false,
+    };
+    let value = is_lossless.then(|| ScalarValue::try_from_array(&parse_text(ty, &text, home).ok()?, 0).ok())?;
+    value.filter(|value| !value.is_null() && value.data_type() == *data_type)
 }
 
 /// A resolved plan with placeholders for the constants that `others` have become; `None` if one of them has become nothing that could be found.
-fn with_literals_open(plan: LogicalPlan, others: &[Value], given: Given<'_>) -> Result<Option<LogicalPlan>> {
+fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: Given<'_>) -> Result<Option<LogicalPlan>> {
     let mut read_as: HashMap<DataType, Vec<Option<ScalarValue>>> = HashMap::new();
     let mut found = vec![false; others.len()];
     let mut open = |expr: Expr| {
@@ -319,6 +324,5 @@ impl Constant {
             Expr::Literal(value, _) => Some(lit(try_cast_literal_to_type(value, &self.data_type)?)),
             _ => None,
         }
-        .filter(|value| !matches!(value, Expr::Literal(value, _) if is_float_zero(value)))
     }
 }

@@ -1,106 +1,113 @@
-//! What a plan is kept by: a statement, and the tables that it names.
+//! The key of a cached plan: a bound query, which has the definitions of its tables, and the settings.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{self, Statement, Value};
-use quire_types::{Catalog, SchemaDef, TableDef};
-use quire_walk::{visit_expressions, visit_relations};
+use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Body, Constant, Expr, ExprKind, Function, Purpose, Query, Source, Volatility};
+use quire_types::{Catalog, TableDef};
 
 use crate::base::settings::Planning;
-use crate::planner::plan_cache::literals;
-use crate::syntax::identifiers::split;
+use crate::planner::plan_cache::literals::Literal;
 use crate::transaction::scope::Scope;
 
 pub(super) const COLUMN_BYTES: usize = 256;
+const EXPRESSION_BYTES: usize = 128;
 
-/// A statement of more is not kept: so much for each expression, and the bytes of its literals.
-pub(super) const STATEMENT_BYTES_MAX: usize = 128 << 10;
+/// A larger query is not cached. Its size is that of its expressions and their texts.
+const STATEMENT_BYTES_MAX: usize = 128 << 10;
 
-pub(super) const EXPRESSION_BYTES: usize = 256;
-
-/// A statement whose names are resolved, and apart from it the literals that it compares with.
-pub(super) struct Asked {
-    pub(super) shape: Statement,
-    pub(super) literals: Vec<Value>,
+/// A query, and apart from it the literals that it compares with.
+pub(super) struct PlanKey {
+    pub(super) shape: Query,
+    pub(super) literals: Vec<Literal>,
     pub(super) bytes: usize,
     pub(super) planning: Arc<Planning>,
-    /// Hashes of the shape and the settings, and of the literals with them.
+    /// The hash of the shape, the literals' classes and the settings.
     pub(super) shape_key: u64,
+    /// The hash of `shape_key` and the literals.
     pub(super) own_key: u64,
 }
 
-impl Asked {
-    /// The statement as it came.
-    pub(super) fn statement(&self) -> Statement {
-        let mut statement = self.shape.clone();
-        literals::put(&mut statement, &self.literals);
-        statement
+impl PlanKey {
+    pub(super) fn has_shape_of(&self, other: &PlanKey) -> bool {
+        let have_one_class = |(own, other): (&Literal, &Literal)| own.class == other.class;
+        self.planning == other.planning && self.shape == other.shape && self.literals.iter().zip(&other.literals).all(have_one_class)
     }
 }
 
-/// A table that a statement names, whether or not the optimizer left it in the plan.
-pub(super) struct Named {
-    pub(super) table: Arc<TableDef>,
-    pub(super) schema: Arc<SchemaDef>,
+/// Whether a catalog has this very version of a table.
+pub(super) fn is_in(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
+    catalog.tables.get(&table.id).is_some_and(|known| Arc::ptr_eq(known, table))
 }
 
-impl Named {
-    pub(super) fn is_in(&self, catalog: &Catalog) -> bool {
-        catalog.tables.get(&self.table.id).is_some_and(|table| Arc::ptr_eq(table, &self.table))
-            && catalog.schemas.get(&self.schema.id).is_some_and(|schema| Arc::ptr_eq(schema, &self.schema))
-    }
-}
-
-/// The tables that a statement names; `None` if one of its names is something else, or means a table in this transaction or session only.
-///
-/// A name without a schema is that of a WITH query or a function by now. A view leaves no trace in the plan, so it has to be asked for here.
-pub(super) fn named(statement: &Statement, scope: &Scope) -> Option<Vec<Named>> {
+/// The tables that a query names, with their descendants; `None` if only this transaction or session has one of them.
+pub(super) fn shared_tables(query: &Query, scope: &Scope) -> Option<Vec<Arc<TableDef>>> {
     let mut tables = vec![];
-    let are_tables = visit_relations(statement, |name| {
-        let table = match split(name) {
-            Ok((None, _)) => return ControlFlow::Continue(()),
-            Ok((Some(schema), name)) => scope.catalog.schema_by_name(&schema).and_then(|schema| {
-                let table = scope.catalog.table_by_name(schema.id, &name)?.clone();
-                Some(Named { table, schema: schema.clone() })
-            }),
-            Err(_) => None,
-        };
-        match table.filter(|named| named.is_in(&scope.view.catalog)) {
-            Some(table) => {
-                // What it shows of others is in the plan, too.
-                let below = scope.catalog.descendants(&table.table).into_iter().skip(1);
-                let below = below.filter_map(|table| Some(Named { schema: scope.catalog.schemas.get(&table.schema)?.clone(), table }));
-                let below: Vec<Named> = below.collect();
-                if !below.iter().all(|named| named.is_in(&scope.view.catalog)) {
-                    return ControlFlow::Break(());
-                }
-                tables.push(table);
-                tables.extend(below);
-                ControlFlow::Continue(())
-            }
-            None => ControlFlow::Break(()),
+    query.walk(&mut |node| {
+        if let Node::Relation(relation) = node
+            && let Source::Table(table) = &relation.source
+        {
+            tables.extend(scope.catalog.descendants(&table.def.0));
         }
+        true
     });
-    are_tables.is_continue().then_some(tables)
+    tables.iter().all(|table| is_in(table, &scope.view.catalog)).then_some(tables)
 }
 
-/// An estimate of a statement's size; `None` if it is too much to keep.
-pub(super) fn bytes_of(statement: &Statement) -> Option<usize> {
-    let mut bytes = 0;
-    let literal = |value: &Value| match value {
-        Value::Number(text, _) | Value::SingleQuotedString(text) | Value::HexStringLiteral(text) => text.len(),
-        other => other.clone().into_string().map_or(0, |text| text.len()),
+/// An estimate of a query's size; `None` if the query is too large, or its plan would hold for this session or moment only.
+pub(super) fn cacheable_bytes(query: &Query) -> Option<usize> {
+    let (mut bytes, mut columns, mut is_cacheable) = (0, 0, true);
+    query.walk(&mut |node| {
+        match node {
+            Node::Expr(Expr { kind: ExprKind::Constant(Constant::Text(text)), .. }) => bytes += EXPRESSION_BYTES + text.len(),
+            Node::Relation(relation) => columns += relation.columns.len(),
+            _ => bytes += EXPRESSION_BYTES,
+        }
+        is_cacheable = is_cacheable && bytes <= STATEMENT_BYTES_MAX && can_be_shared(node);
+        is_cacheable
+    });
+    is_cacheable.then_some(bytes + columns * EXPRESSION_BYTES)
+}
+
+fn can_be_shared(node: Node<'_>) -> bool {
+    match node {
+        Node::Expr(Expr { kind: ExprKind::Call(call), .. })
+            if call.args.is_empty() && call.function.volatility() != Volatility::Immutable =>
+        {
+            false
+        }
+        // Lowering computes the array of an operator that has no kernel for ANY.
+        Node::Expr(Expr { kind: ExprKind::Quantified(operator, _, pair), .. }) if operator.name != "=" => !pair[1].any(&mut may_change),
+        Node::Expr(expr) => !matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_))),
+        Node::Aggregate(aggregate) => !matches!(aggregate.call.function, Function::User(_)),
+        Node::Query(query) => !has_changing_counts(query),
+        Node::Relation(relation) => match &relation.source {
+            Source::Table(table) => {
+                table.purpose == Purpose::Select && table.policy.is_none() && table.lock.is_none() && table.sample.is_none()
+            }
+            Source::Subquery(_) | Source::Cte(_) | Source::Functions { .. } => true,
+            Source::View(..) | Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) => false,
+        },
+    }
+}
+
+fn may_change(expr: &Expr) -> bool {
+    matches!(&expr.kind, ExprKind::Call(call) if call.function.volatility() != Volatility::Immutable)
+}
+
+/// Lowering computes limits, and the distances and offsets of windows, so the plan does not show the functions that they call.
+fn has_changing_counts(query: &Query) -> bool {
+    let mut found = false;
+    let mut visit = |node: Node<'_>| {
+        found |= matches!(node, Node::Expr(expr) if may_change(expr));
+        !found
     };
-    let is_small = visit_expressions(statement, |expr| {
-        bytes += EXPRESSION_BYTES;
-        bytes += match expr {
-            ast::Expr::Value(value) => literal(&value.value),
-            ast::Expr::TypedString(typed) => literal(&typed.value.value),
-            _ => 0,
-        };
-        if bytes <= STATEMENT_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })
-    .is_continue();
-    is_small.then_some(bytes)
+    query.offset.iter().chain(&query.limit).for_each(|count| count.walk(&mut visit));
+    if let Body::Select(select) = &query.body {
+        for window in &select.windows {
+            window.frame.iter().flat_map(|frame| [&frame.start, &frame.end]).for_each(|bound| bound.walk(&mut visit));
+            window.calls.iter().for_each(|(_, call)| call.walk(&mut visit));
+        }
+    }
+    found
 }

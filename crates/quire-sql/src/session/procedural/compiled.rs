@@ -1,60 +1,62 @@
-//! Expressions of functions that depend on nothing but their variables, settings and the time: compiled once, and computed without a query around them.
+//! Expressions of PL/pgSQL that depend only on their variables, the settings and the time. They are compiled once, and computed
+//! without a query.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
-use arrow::compute::cast;
-use arrow::datatypes::Schema;
+use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use datafusion::common::DFSchema;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Ident, Select, SelectItem, SetExpr, Statement};
+use quire_binder::tree::walk::replacing;
+use quire_binder::tree::{Column, Expr, ExprKind, Function, Volatility};
+use quire_binder::{Options, Type};
 use quire_plpgsql::{Datum, Value};
-use quire_types::{Catalog, FunctionDef, FunctionVolatility, SqlType};
-use quire_walk::visit_expressions;
+use quire_types::{Catalog, RoleId, SqlType};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::base::result::{OutputColumn, WireType};
 use crate::base::settings::Planning;
-use crate::planner::immutability::{is_immutable, is_of_settings_and_time};
+use crate::base::wire_values::{as_shown, as_stored};
+use crate::lower::row_expressions;
+use crate::planner::binding::Bind;
+use crate::planner::parameters::{Parameters, is_anonymous};
 use crate::planner::statement_context::StatementContext;
-use crate::planner::wire_type::wire_type;
-use crate::planner::{query, row_expressions};
-use crate::session::procedural::values::{from_array, to_array};
-use crate::syntax::bound_parameters::{parameter_number, replace};
-use crate::syntax::identifiers::fold;
-use crate::syntax::type_names::domain_of;
+use crate::session::procedural::values::from_array;
+use crate::table::unique_key::arrow_error;
 
-/// An expression as it was compiled, or found not to be one that can be.
+/// Functions that are not immutable, and yet read nothing that a statement of the function could change unnoticed.
+const OF_SETTINGS_AND_TIME: &str = "age array_to_json array_to_string clock_timestamp concat concat_ws current_date current_time \
+    current_timestamp date_part date_trunc extract format gen_random_uuid json_build_array json_build_object jsonb_build_array \
+    jsonb_build_object localtime localtimestamp now quote_literal quote_nullable row_to_json statement_timestamp to_char to_date to_json \
+    to_jsonb to_number to_timestamp transaction_timestamp";
+
+/// A compiled expression, or the finding that it needs a query; and the conditions under which that holds.
 pub(crate) struct Compiled {
-    /// Of its parameters.
-    types: Vec<SqlType>,
-    /// Settings that it depends on.
+    /// The types of the parameters; `None` if their values are compiled in, as those of anonymous rows are.
+    types: Option<Vec<Type>>,
     planning: Arc<Planning>,
-    /// Where it calls functions of users, which are a part of it then, or is not immutable: as things were defined.
-    definitions: Option<Arc<Catalog>>,
-    /// Where it is not immutable: when the transaction and the statement began that it is for.
+    catalog: Arc<Catalog>,
+    /// Set if the expression names a user's object, for which the role needs a right.
+    role: Option<RoleId>,
+    /// Set if the expression is not immutable: when the transaction and the statement began.
     began: Option<(i64, i64)>,
-    ready: Option<Ready>,
+    program: Option<Program>,
 }
 
-struct Ready {
-    schema: Arc<Schema>,
+struct Program {
+    /// The parameters that are the columns of `schema`.
+    inputs: Vec<(usize, SqlType)>,
+    schema: SchemaRef,
     physical: Arc<dyn PhysicalExpr>,
-    column: OutputColumn,
-    is_immutable: bool,
+    result: SqlType,
 }
 
 impl Compiled {
-    /// Whether it serves values of these types.
-    pub(crate) fn is_for(&self, values: &[Value], statement: &StatementContext) -> bool {
-        Arc::ptr_eq(&self.planning, &statement.in_force().planning)
-            && self.definitions.as_ref().is_none_or(|then| Arc::ptr_eq(then, &statement.cell.catalog()))
+    pub(crate) fn is_for(&self, parameters: &Parameters, statement: &StatementContext) -> bool {
+        self.types.as_ref() == Some(&parameters.types)
+            && Arc::ptr_eq(&self.planning, &statement.in_force().planning)
+            && statement.cell.with(|scope| Arc::ptr_eq(&self.catalog, &scope.catalog))
             && self.began.is_none_or(|then| then == began(statement))
-            && self.types.len() == values.len()
-            && self.types.iter().zip(values).all(|(ty, value)| *ty == value.ty)
+            && self.role.is_none_or(|then| statement.cell.identity().is_ok_and(|now| now.current == then))
     }
 }
 
@@ -62,121 +64,60 @@ fn began(statement: &StatementContext) -> (i64, i64) {
     (statement.cell.moments.transaction(), statement.cell.moments.statement())
 }
 
-/// The only expression of `SELECT expression`.
-fn only_expression(statement: &Statement) -> Option<&Expr> {
-    let Statement::Query(query) = statement else { return None };
-    let SetExpr::Select(select) = query.body.as_ref() else { return None };
-    let Select { projection, from, selection: None, having: None, distinct: None, group_by: GroupByExpr::Expressions(groups, _), .. } =
-        select.as_ref()
-    else {
-        return None;
-    };
-    let has_more = query.with.is_some() || query.order_by.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
-    if has_more || !from.is_empty() || !groups.is_empty() {
-        return None;
-    }
-    match projection.as_slice() {
-        [SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }] => Some(expr),
-        _ => None,
-    }
-}
-
-/// The functions of users that a statement may mean by its calls.
-fn called_functions<'a>(statement: &Statement, catalog: &'a Catalog) -> Vec<&'a Arc<FunctionDef>> {
-    let mut called = vec![];
-    let _: ControlFlow<()> = visit_expressions(statement, |expr| {
-        if let Expr::Function(call) = expr
-            && let Some(name) = call.name.0.last().and_then(|part| part.as_ident()).map(fold)
-        {
-            called.extend(catalog.functions.0.values().filter(|function| function.name == name));
-        }
-        ControlFlow::Continue(())
-    });
-    called
-}
-
-fn column(number: usize) -> String {
-    format!("quire:{number}")
+/// Whether a node may read or change what the transaction has.
+fn needs_query(expr: &Expr) -> bool {
+    let ExprKind::Call(call) = &expr.kind else { return false };
+    let is_listed = || matches!(call.function, Function::Builtin(known) if OF_SETTINGS_AND_TIME.split(' ').any(|name| name == known.name));
+    call.function.volatility() != Volatility::Immutable && !is_listed()
 }
 
 impl StatementContext {
-    /// Compiles an expression for values of such types.
-    pub(crate) fn compiled(&self, statement: &Statement, values: &[Value]) -> Compiled {
-        let types = values.iter().map(|value| value.ty).collect();
-        let catalog = self.cell.catalog();
-        let called = called_functions(statement, &catalog);
-        // Any other reads or changes what the transaction has, and may give something else each time.
-        let is_fixed = called.iter().all(|function| function.volatility == FunctionVolatility::Immutable);
-        let ready = if is_fixed { self.compile(statement, values) } else { Ok(None) };
-        let ready = ready.unwrap_or_else(|error| {
-            tracing::debug!(%error, "an expression of a function is run as a query");
-            None
+    /// Compiles the `SELECT expression` that `bind` yields.
+    pub(crate) fn compiled(&self, parameters: &Parameters, bind: Bind<'_>) -> Result<Compiled, SqlError> {
+        let (env, catalog) = (parameters.environment(&self.cell), self.cell.catalog());
+        let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
+        let mut statement = bind(&mut binder)?;
+        let (types, planning) = (Some(parameters.types.clone()), self.in_force().planning.clone());
+        let mut compiled = Compiled { types, planning, catalog: catalog.clone(), role: None, began: None, program: None };
+        let Some(expr) = statement.simple_expression().filter(|expr| !expr.any(&mut needs_query)) else { return Ok(compiled) };
+        compiled.began = (expr.volatility(&catalog) != Volatility::Immutable || env.has_transient_literal()).then(|| began(self));
+        let held = |ty: Type| ty.sql_type(&catalog).unwrap_or(SqlType::Text);
+
+        if parameters.types.iter().any(|ty| is_anonymous(*ty)) {
+            parameters.substitute(&mut statement, &env)?;
+            compiled.types = None;
+        }
+        let (mut inputs, mut columns) = (vec![], vec![]);
+        statement.walk_mut(&mut replacing(|expr| {
+            let ExprKind::Parameter(place) = expr.kind else { return None };
+            inputs.push((place, held(expr.ty)));
+            columns.push(Column { id: binder.new_id(), name: format!("${}", columns.len() + 1), ty: expr.ty, origin: None });
+            columns.last().map(Column::expr)
+        }));
+        let findings = binder.finish();
+        if !findings.dependencies.is_empty() || !findings.privileges.is_empty() {
+            self.allows_bound(&findings)?;
+            compiled.role = Some(self.cell.identity()?.current);
+        }
+        let expr = statement.simple_expression().expect("only parameters have been replaced");
+        let physical = row_expressions::compile(&self.context.state_ref().read(), &self.cell, expr, &columns)?;
+        let schema = Arc::new(Schema::new(columns.iter().map(|column| held(column.ty).field(&column.name, true)).collect::<Vec<_>>()));
+        Ok(Compiled { program: Some(Program { inputs, schema, physical, result: held(expr.ty) }), ..compiled })
+    }
+
+    /// The expression's value; `None` if it has to run as a query.
+    pub(crate) fn compute(&self, compiled: &Compiled, parameters: &Parameters) -> Result<Option<Value>, SqlError> {
+        let Some(Program { inputs, schema, physical, result }) = &compiled.program else { return Ok(None) };
+        let arrays = inputs.iter().zip(schema.fields()).map(|((place, held), field)| match &parameters.values[*place] {
+            value if value.data_type() == field.data_type() => Ok(value.clone()),
+            value => as_stored(value, *held, &self.statement_home()),
         });
-        let began = ready.as_ref().is_some_and(|ready| !ready.is_immutable).then(|| began(self));
-        let definitions = (is_fixed && !called.is_empty() || began.is_some()).then(|| catalog.clone());
-        Compiled { types, planning: self.in_force().planning.clone(), definitions, began, ready }
-    }
-
-    fn compile(&self, statement: &Statement, values: &[Value]) -> Result<Option<Ready>, SqlError> {
-        let type_of = |expr: &Expr| parameter_number(expr).and_then(|number| values.get(number - 1)).map(|value| value.ty);
-        let is_plain = |expr: &Expr| {
-            let found = visit_expressions(expr, |expr| match expr {
-                Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } | Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
-                    ControlFlow::Break(())
-                }
-                Expr::Function(function) if function.over.is_some() || function.filter.is_some() => ControlFlow::Break(()),
-                _ => ControlFlow::Continue(()),
-            });
-            found.is_continue() && is_of_settings_and_time(expr, &type_of)
-        };
-        let has_row = values.iter().any(|value| matches!(value.ty, SqlType::Composite(_)));
-        let Some(written) = only_expression(statement).filter(|expr| !has_row && is_plain(expr)) else { return Ok(None) };
-        let is_cast = matches!(written, Expr::Cast { expr, .. } if parameter_number(expr).is_some());
-        let is_immutable = is_cast || is_immutable(written, &type_of);
-        let mut statement = statement.clone();
-        replace(&mut statement, |number| Expr::Identifier(Ident::with_quote('"', column(number))));
-        let resolved = self.resolve(statement)?;
-        let Some(expr) = only_expression(&resolved) else { return Ok(None) };
-        // What a domain asks for is asked in queries.
-        let is_domain = |expr: &Expr| matches!(expr, Expr::Cast { data_type, .. } if domain_of(data_type).is_some());
-        if visit_expressions(expr, |expr| if is_domain(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break() {
-            return Ok(None);
-        }
-        let fields: Vec<_> = values.iter().enumerate().map(|(at, value)| value.ty.field(&column(at + 1), true)).collect();
-        let schema = Arc::new(Schema::new(fields));
-        let columns = DFSchema::try_from(schema.as_ref().clone()).map_err(datafusion_error)?;
-        let physical = row_expressions::physical(&self.context.state_ref().read(), expr.clone(), &columns)?;
-        let field = physical.return_field(&schema).map_err(datafusion_error)?;
-        let column = OutputColumn { name: "?column?".into(), ty: wire_type(&field), table_oid: 0, column_number: 0, digits: None };
-        let is_row = matches!(column.ty.stored(), SqlType::Composite(_));
-        Ok((!is_row).then_some(Ready { schema, physical, column, is_immutable }))
-    }
-
-    /// The expression's value; `None` if it has to be run as a query.
-    pub(crate) fn compute(&self, compiled: &Compiled, values: &[Value]) -> Result<Option<Value>, SqlError> {
-        let Some(Ready { schema, physical, column, .. }) = &compiled.ready else { return Ok(None) };
-        let array = |(value, field): (&Value, &Arc<arrow::datatypes::Field>)| -> Result<ArrayRef, SqlError> {
-            let array = to_array(value)?;
-            match array.data_type() == field.data_type() {
-                true => Ok(array),
-                false => cast(&array, field.data_type()).map_err(|error| SqlError::internal(error.to_string())),
-            }
-        };
-        let arrays = values.iter().zip(schema.fields()).map(array).collect::<Result<Vec<_>, _>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(1));
-        let row = RecordBatch::try_new_with_options(schema.clone(), arrays, &options);
-        let row = row.map_err(|error| SqlError::internal(error.to_string()))?;
+        let row = RecordBatch::try_new_with_options(schema.clone(), arrays.collect::<Result<_, _>>()?, &options).map_err(arrow_error)?;
         let computed = physical.evaluate(&row).and_then(|value| value.into_array(1)).map_err(datafusion_error)?;
-        let ty = column.ty.stored();
-        if let (WireType::Scalar(_), true) = (column.ty, *computed.data_type() == ty.arrow()) {
-            let value = from_array(&computed, 0, ty);
-            if !matches!(value.datum, Datum::Other(_)) {
-                return Ok(Some(value));
-            }
-        }
-        let schema = Arc::new(Schema::new(vec![arrow::datatypes::Field::new("", computed.data_type().clone(), true)]));
-        let computed = RecordBatch::try_new(schema, vec![computed]).map_err(|error| SqlError::internal(error.to_string()))?;
-        let shown = query::to_wire(&computed, std::slice::from_ref(column), &self.statement_home())?;
-        Ok(Some(from_array(shown.column(0), 0, ty)))
+        Ok(Some(match from_array(&computed, 0, *result) {
+            value if !matches!(value.datum, Datum::Other(_)) && !matches!(result, SqlType::Composite(_)) => value,
+            _ => from_array(&as_shown(&computed, *result, &self.statement_home())?, 0, *result),
+        }))
     }
 }

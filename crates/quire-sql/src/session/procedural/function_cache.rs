@@ -3,10 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use quire_plpgsql::Prepared;
-use quire_types::{Catalog, FunctionDef, FunctionId, SqlType};
+use datafusion::sql::sqlparser::ast::AccessExpr;
+use quire_binder::Type;
+use quire_types::{Catalog, FunctionDef, FunctionId};
 
 use crate::session::prepared::Repeated;
+use crate::session::procedural::compiled::Compiled;
 use crate::syntax::parse::Parsed;
 
 /// What a session keeps of its functions.
@@ -22,8 +24,8 @@ pub(crate) struct Procedural {
     pub(crate) may_commit: bool,
     /// The block is that of a statement, and ends with it however that ends.
     pub(crate) owns_block: bool,
-    /// Expressions of our own, by the type of a value and the name of the type that it is cast to, or of the function that it is given to.
-    pub(crate) own: HashMap<(SqlType, Arc<str>), Prepared>,
+    /// By the value's type, the variable's type, and the part that is assigned to.
+    pub(crate) assignments: HashMap<(Type, Type, Vec<AccessExpr>), Arc<Compiled>>,
     /// Functions as they were read.
     pub(crate) read: ReadFunctions,
     pub(crate) bodies: ReadBodies,
@@ -37,7 +39,5 @@ pub(crate) type ReadBodies = HashMap<FunctionId, Arc<ReadBody>>;
 
 pub(crate) struct ReadBody {
     pub(crate) function: Arc<FunctionDef>,
-    pub(crate) catalog: Arc<Catalog>,
-    pub(crate) search_path: Arc<[String]>,
-    pub(crate) statements: Vec<(Parsed, Repeated)>,
+    pub(crate) statements: Vec<(Arc<Parsed>, Repeated)>,
 }

@@ -6,40 +6,34 @@ use arrow::array::{Array, ArrayRef, BooleanArray, ListArray, StringViewArray, St
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
-use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, Returned, RowType, Signature, TriggerCall, Type, Value};
+use quire_binder::Type;
+use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, Returned, RowType, Signature, TriggerCall, Value};
 use quire_types::{
     ArgumentMode, Catalog, ColumnDef, ColumnId, FIELD_SQL_TYPE, FunctionBody, FunctionDef, FunctionKind, FunctionType, SqlType, TableDef,
     TriggerTiming, TypeId, concatenated, is_range,
 };
 
-use crate::names::functions::{BPCHAR, instantiated, is_polymorphic, shown_type, signature, value_type};
+use crate::names::functions::{is_polymorphic, shown_type, signature, value_type};
 use crate::planner::function_service::{FiredTrigger, Triggered};
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::shown;
-use crate::session::procedural::types::{KnownTo, row_type};
+use crate::session::procedural::types::{KnownTo, described, row_type};
 use crate::session::procedural::values::{from_array, to_array};
 use crate::transaction::row_events::Operation;
-use crate::values::{ColumnBuilder, Home};
+use crate::values::{ColumnBuilder, TimeContext};
 use crate::{SqlError, values};
 
 /// Reads the body of a function in PL/pgSQL, with the checks that CREATE FUNCTION does.
 pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks: bool) -> Result<quire_plpgsql::Function, SqlError> {
-    // CREATE FUNCTION knows no call yet, and checks the body with `text` for the polymorphic types.
-    let instance = instantiated(function, &[]).filter(|_| checks);
-    let function = instance.as_ref().unwrap_or(function);
     let FunctionBody::Text(body) = &function.body else { return Err(SqlError::internal("a function in PL/pgSQL has no text")) };
     let (catalog, path) = (statement.cell.catalog(), statement.search_path());
-    let ty = |ty: FunctionType| match ty {
-        FunctionType::VOID => Ok(Type::Void),
-        FunctionType::TRIGGER => Ok(Type::Record),
-        // `character` and `bit` by themselves have the length 1.
-        FunctionType::System(BPCHAR) => statement.type_named("bpchar"),
-        FunctionType::Value(SqlType::Bit(_), None) => statement.type_named("\"bit\""),
-        FunctionType::Value(ty, None) if matches!(ty.element(), Some(SqlType::Bit(_))) => statement.type_named("\"bit\"[]"),
-        ty if is_polymorphic(ty) => Err(SqlError::unsupported(format!("type {} in PL/pgSQL", shown_type(&catalog, &path, ty)))),
-        ty => statement.type_named(&shown_type(&catalog, &path, ty)),
+    let ty = |declared: FunctionType| match Type::of_function(declared) {
+        Type::ANY => Err(SqlError::unsupported(format!("type {} in PL/pgSQL", shown_type(&catalog, &path, declared)))),
+        // CREATE FUNCTION knows no call yet, and checks the body with `text` for the polymorphic types.
+        _ if is_polymorphic(declared) => Ok(described(Type::of(value_type(declared)), &catalog, &path)),
+        ty => Ok(described(ty, &catalog, &path)),
     };
     let argument = |argument: &quire_types::ArgumentDef| {
         let mode = match argument.mode {
@@ -67,7 +61,7 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
 }
 
 /// Whether names of relations and types mean the same in two catalogs.
-pub(crate) fn defines_same(then: &Arc<Catalog>, now: &Arc<Catalog>) -> bool {
+fn defines_same(then: &Arc<Catalog>, now: &Arc<Catalog>) -> bool {
     Arc::ptr_eq(then, now) || then.tables == now.tables && then.views == now.views && then.types == now.types && then.schemas == now.schemas
 }
 
@@ -144,7 +138,7 @@ impl Session {
             return Ok(Arc::new(parts.map_err(internal)?));
         }
         let array: ArrayRef = match &value.datum {
-            Datum::Row(_) => Arc::new(StringViewArray::from(vec![shown(value, &Home::unknown())?])),
+            Datum::Row(_) => Arc::new(StringViewArray::from(vec![shown(value, &TimeContext::unknown())?])),
             _ => to_array(value)?,
         };
         if array.data_type() == field.data_type() {

@@ -1,42 +1,35 @@
 //! The session as the interpreter sees it.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, ListArray};
 use arrow::buffer::OffsetBuffer;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::sql::sqlparser::ast::Expr;
 use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
+use futures::future::BoxFuture;
 use quire_plpgsql::{
-    Conflict, Datum, Direction, Error, Host, Notice, Outcome, Part, Prepared, Query, RowSource, Scalar, Scope, Severity, Sql, Type, Value,
+    Arguments, Conflict, Datum, Direction, Error, Host, Mention, Notice, Outcome, Part, Prepared, Query, RowSource, Scalar, Severity, Sql,
+    Type, Value,
 };
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::base::result::WireType;
+use crate::dml::call_statement::call_in;
 use crate::dml::response::Response;
-use crate::dml::subscript_assignments::SET_ITEM;
-use crate::planner::locking_clauses::limit_locked_rows;
 use crate::session::connection::Session;
+use crate::session::prepared::Job;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::results::{Stepped, Streamed, names, outcome, wanted};
-use crate::session::procedural::sql_text::{Origin, Text};
-use crate::session::procedural::statements::{bound, cast_to_named, declared, replaced, selected, text_in};
-use crate::session::procedural::values::{from_array, retyped, to_array};
+use crate::session::procedural::sql_text::Text;
+use crate::session::procedural::values::{from_array, to_array};
 use crate::session::transaction_block::Block;
-use crate::syntax::casts::ast_type;
 use crate::syntax::parse::TextSource;
-use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::routines::RoutineStatement;
-use crate::syntax::source_text::SourceText;
 use crate::transaction::cursor_rows::Wanted;
 use crate::transaction::open_sessions;
-use crate::values::{Arrays, Home, Shape, named, shown_text, write_styled};
+use crate::values::{Arrays, Shape, TimeContext, named, shown_text, write_styled};
 
-/// Expressions of our own that a session keeps: casts, for the most part.
-const OWN_MAX: usize = 1000;
 /// What a message for the client takes beside its texts.
 const NOTICE_BYTES: usize = 200;
 
@@ -55,101 +48,17 @@ impl<'a> SessionHost<'a> {
         SessionHost { session, memory, noticed: 0, begun: vec![] }
     }
 
-    /// A cast that needs no query.
-    fn cast_at_once(&mut self, value: &Value, to: &Scalar) -> Result<Option<Value>, Error> {
-        self.at_once((value.ty, to.name.clone()), || format!("CAST($1 AS {})", ast_type(to.ty)), std::slice::from_ref(value))
-    }
-
-    /// `a[i] := v` without a query, in which all the array would be written out.
-    fn replace_at_once(&mut self, whole: &Value, ty: SqlType, parts: &[Part], with: &Value) -> Result<Option<Value>, Error> {
-        let is_whole = |ty: SqlType| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
-        let (Some(item), [Part::Index(at)]) = (ty.element(), parts) else { return Ok(None) };
-        if at.is_null() || !is_whole(at.ty) || with.ty != item && !(is_whole(with.ty) && is_whole(item)) {
-            return Ok(None);
-        }
-        let sql = || format!("{SET_ITEM}($1, CAST($2 AS {}), CAST($3 AS integer))", ast_type(item));
-        let replaced = self.at_once((ty, SET_ITEM.into()), sql, &[whole.clone(), with.clone(), at.clone()])?;
-        replaced.map(|replaced| retyped(replaced, ty).map_err(inner)).transpose()
-    }
-
-    /// An expression of our own, which is kept by its kind; `None` if it needs a query.
-    fn at_once(&mut self, kind: (SqlType, Arc<str>), sql: impl FnOnce() -> String, values: &[Value]) -> Result<Option<Value>, Error> {
-        let known = self.session.procedural.own.get(&kind).cloned();
-        let prepared = match known {
-            Some(prepared) => prepared,
-            None => {
-                let text = Text::read(&sql(), Sql::Expression, TextSource::Stored)?;
-                let prepared = Prepared { references: vec![], plan: Arc::new(text) };
-                if self.session.procedural.own.len() >= OWN_MAX {
-                    self.session.procedural.own.clear();
-                }
-                self.session.procedural.own.insert(kind, prepared.clone());
-                prepared
-            }
-        };
-        self.computed_at_once(Query::Prepared(&prepared), values)
-    }
-
-    /// The value of an expression that needs no query.
-    fn computed_at_once(&mut self, query: Query<'_>, values: &[Value]) -> Result<Option<Value>, Error> {
-        let Query::Prepared(prepared) = query else { return Ok(None) };
-        // The last query may have had other settings, and another transaction.
-        self.session.apply_settings();
-        if let Block::Open(transaction) = &self.session.block {
-            self.session.statement.cell.moments.begin_transaction(transaction.began());
-        }
-        text_in(prepared)?.computed(&self.session.statement, values)
-    }
-
-    /// Runs a statement. Its syntax tree is in no future but the session's: see [`Origin`].
-    fn respond(&mut self, bound: Result<(Command, Origin), Error>) -> BoxFuture<'_, Result<Response, Error>> {
-        let (command, origin) = match bound {
-            Ok(bound) => bound,
-            Err(error) => return ready(Err(error)).boxed(),
-        };
-        let running = self.session.run_within(command, origin.source.clone());
-        async move { running.await.map_err(|error| origin.error(error)) }.boxed()
-    }
-
-    /// Runs a statement that has run before and needs no plan; `None` if this is none.
-    fn run_again<'s>(&'s mut self, query: Query<'s>, values: &'s [Value]) -> BoxFuture<'s, Option<Result<Response, Error>>> {
+    /// Runs a statement of the function in the open transaction. Afterwards the session has the client's text again.
+    fn respond(&mut self, text: Arc<Text>, job: Job) -> BoxFuture<'_, Result<Response, Error>> {
         async move {
-            let Query::Prepared(prepared) = query else { return None };
-            let text = text_in(prepared).ok().filter(|text| matches!(text.command(), Command::Sql(_)))?;
-            let parameters = values.iter().map(to_array).collect::<Result<Vec<_>, _>>().ok()?;
-            let types = values.iter().map(|value| WireType::of(value.ty)).collect();
-            let ready = self.session.ready_again(&text.repeated, text.parsed(), types).await?;
-            let outer = std::mem::replace(&mut self.session.source, text.origin.source.clone());
-            let ran = self.session.run_again(ready, parameters).await;
+            let outer = std::mem::replace(&mut self.session.source, text.parsed.source.clone());
+            self.session.apply_settings();
+            let response = self.session.dispatch(job).await;
             self.session.source = outer;
-            Some(ran.map_err(|error| text.error(self.session.in_users_words(error))))
+            response.map_err(|error| text.error(self.session.in_users_words(error)))
         }
         .boxed()
     }
-
-    /// The value as that type has it, by a query.
-    fn as_type<'s>(&'s mut self, value: &Value, to: &Scalar) -> BoxFuture<'s, Result<Value, Error>> {
-        self.computed(cast_to_named(value, to), to.ty)
-    }
-
-    /// The value of an expression of our own, which is of that type.
-    fn computed(&mut self, expr: Result<Expr, SqlError>, ty: SqlType) -> BoxFuture<'_, Result<Value, Error>> {
-        let running = self.respond(expr.map_err(inner).and_then(selected));
-        async move {
-            let outcome = outcome(running.await?, 1).await?;
-            let value = outcome.rows.into_iter().next().and_then(|row| row.into_iter().next());
-            retyped(value.ok_or_else(|| Error::new("XX000", "an expression has no value"))?, ty).map_err(inner)
-        }
-        .boxed()
-    }
-}
-
-/// `SELECT … INTO … FOR UPDATE` locks only the rows that it reads: the first, or two with STRICT.
-fn locking_no_more(mut command: Command, rows_max: usize) -> Command {
-    if let (Command::Sql(statement), 1..) = (&mut command, rows_max) {
-        limit_locked_rows(statement, rows_max);
-    }
-    command
 }
 
 /// A text as one of a type that says how long it may be; `None` for other types. 22001 if more than blanks is too much.
@@ -170,14 +79,16 @@ fn fitted(text: &Arc<str>, ty: SqlType) -> Result<Option<Arc<str>>, Error> {
 }
 
 impl Host for SessionHost<'_> {
-    fn prepare(&mut self, sql: &str, is_statement: bool, scope: &Scope, conflict: Conflict) -> Result<Prepared, Error> {
-        let kind = if is_statement { Sql::Statement } else { Sql::Expression };
-        self.session.statement.text_of(sql, kind, scope, conflict)
+    fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Arc<dyn Any + Send + Sync>, Error> {
+        Ok(Arc::new(Text::read(sql, kind, TextSource::Stored)?.with_variables(mentions, conflict)))
     }
 
-    fn run<'a>(&'a mut self, query: Query<'a>, values: Vec<Value>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>> {
+    fn run<'a>(&'a mut self, query: Query<'a>, values: Arguments, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
-            if let Some(value) = self.computed_at_once(query, &values)? {
+            let (text, mut parameters) = Text::of(query, values)?;
+            self.session.enter_open_transaction();
+            let computed = text.computed(&self.session.statement, &parameters);
+            if let Some(value) = computed.map_err(|error| text.error(self.session.in_users_words(error)))? {
                 return Ok(Outcome {
                     columns: Some(vec!["?column?".into()]),
                     types: vec![value.ty],
@@ -186,20 +97,19 @@ impl Host for SessionHost<'_> {
                     is_select: true,
                 });
             }
-            if let Some(response) = self.run_again(query, &values).await {
-                return outcome(response?, rows_max).await;
-            }
-            let running = self.respond(bound(query, &values).map(|(command, origin)| (locking_no_more(command, rows_max), origin)));
-            let response = running.await?;
+            parameters.locked_rows_max = Some(rows_max).filter(|rows| *rows > 0);
+            let job = self.session.repeated(&text.repeated, &text.parsed, parameters);
+            let response = self.respond(text, job).await?;
             outcome(response, rows_max).await
         }
         .boxed()
     }
 
-    fn rows<'a>(&'a mut self, query: Query<'a>, values: Vec<Value>) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>> {
+    fn rows<'a>(&'a mut self, query: Query<'a>, values: Arguments) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>> {
         async move {
-            let running = self.respond(bound(query, &values));
-            match running.await? {
+            let (text, parameters) = Text::of(query, values)?;
+            let job = self.session.repeated(&text.repeated, &text.parsed, parameters);
+            match self.respond(text, job).await? {
                 Response::Rows(rows) => Ok(Streamed::boxed(rows)),
                 _ => Err(Error::new("42P11", "cannot open non-SELECT query as cursor")),
             }
@@ -214,14 +124,7 @@ impl Host for SessionHost<'_> {
             {
                 return Ok(Value { ty: to.ty, datum: Datum::Text(text) });
             }
-            if !to.has_own_cast
-                && !matches!(value.datum, Datum::Row(_))
-                && let Some(computed) = self.cast_at_once(&value, to)?
-            {
-                return retyped(computed, to.ty).map_err(inner);
-            }
-            let running = self.as_type(&value, to);
-            running.await
+            self.session.assigned(&value, to).map_err(|error| inner(self.session.in_users_words(error)))
         }
         .boxed()
     }
@@ -230,11 +133,10 @@ impl Host for SessionHost<'_> {
         shown(value, &self.session.statement.statement_home()).map_err(inner)
     }
 
-    fn results_of(&mut self, call: &Prepared) -> Result<Vec<Option<usize>>, Error> {
-        let Command::Pg(statement) = text_in(call)?.command() else { return Ok(vec![]) };
-        let PgStatement::Routine(RoutineStatement::Call { call }) = statement.as_ref() else { return Ok(vec![]) };
-        let numbers = self.session.statement.result_parameters(call).map_err(inner)?;
-        Ok(numbers.into_iter().map(|number| number?.checked_sub(1)).collect())
+    fn results_of(&mut self, call: &Prepared, values: Arguments) -> Result<Vec<Option<usize>>, Error> {
+        let (text, parameters) = Text::of(Query::Prepared(call), values)?;
+        let Some(call) = call_in(&text.parsed) else { return Ok(vec![]) };
+        Ok(self.session.statement.bind_call(call, &parameters).map_err(inner)?.0.targets)
     }
 
     fn type_named(&mut self, name: &str) -> Result<Type, Error> {
@@ -268,28 +170,22 @@ impl Host for SessionHost<'_> {
         Ok(slices)
     }
 
-    fn replace<'a>(&'a mut self, whole: Value, ty: &'a Scalar, parts: Vec<Part>, with: Value) -> BoxFuture<'a, Result<Value, Error>> {
-        async move {
-            if let Some(replaced) = self.replace_at_once(&whole, ty.ty, &parts, &with)? {
-                return Ok(replaced);
-            }
-            let running = self.computed(replaced(&whole, ty, &parts, &with), ty.ty);
-            running.await
-        }
-        .boxed()
+    fn replace(&mut self, whole: &Value, parts: &[Part], with: &Value) -> Result<Value, Error> {
+        self.session.with_part(whole, parts, with).map_err(|error| inner(self.session.in_users_words(error)))
     }
 
     fn open<'a>(
         &'a mut self,
         name: Option<&'a str>,
         query: Query<'a>,
-        values: Vec<Value>,
+        values: Arguments,
         scroll: Option<bool>,
     ) -> BoxFuture<'a, Result<String, Error>> {
         async move {
             let name = name.map_or_else(|| self.session.unnamed_portal(), str::to_string);
-            let running = self.respond(declared(&name, query, &values, scroll));
-            running.await?;
+            let (text, parameters) = Text::of(query, values)?;
+            let job = Job::Statement(text.declared_as(&name, scroll)?, Arc::new(parameters));
+            self.respond(text, job).await?;
             Ok(name)
         }
         .boxed()
@@ -407,7 +303,7 @@ impl Host for SessionHost<'_> {
 }
 
 /// A value as text. `None` for NULL.
-pub(crate) fn shown(value: &Value, home: &Home<'_>) -> Result<Option<String>, SqlError> {
+pub(crate) fn shown(value: &Value, home: &TimeContext<'_>) -> Result<Option<String>, SqlError> {
     let row = match &value.datum {
         Datum::Null => return Ok(None),
         Datum::Int(number) => return Ok(Some(number.to_string())),
@@ -435,22 +331,6 @@ pub(crate) fn shown(value: &Value, home: &Home<'_>) -> Result<Option<String>, Sq
 }
 
 impl Session {
-    /// Runs a statement of a function, which is not the client's: in the transaction that is open, and the client's text stays what it was.
-    fn run_within(&mut self, command: Command, source: SourceText) -> BoxFuture<'_, Result<Response, SqlError>> {
-        async move {
-            let outer = std::mem::replace(&mut self.source, source);
-            self.apply_settings();
-            let running = match command {
-                Command::Sql(statement) => self.dispatch(*statement),
-                Command::Pg(statement) => self.dispatch_pg(statement),
-            };
-            let response = running.await;
-            self.source = outer;
-            response.map_err(|error| self.in_users_words(error))
-        }
-        .boxed()
-    }
-
     /// A name that no cursor has: functions that call each other count apart.
     fn unnamed_portal(&mut self) -> String {
         loop {

@@ -1,7 +1,7 @@
 //! PL/pgSQL in a session: what the interpreter of `quire-plpgsql` asks of it, DO, and functions and triggers of users.
 
+mod assignments;
 pub(crate) mod block;
-pub(crate) mod bound_values;
 pub(crate) mod compiled;
 pub(crate) mod errors;
 pub(crate) mod function_cache;
@@ -9,6 +9,5 @@ pub(crate) mod functions;
 pub(crate) mod host;
 pub(crate) mod results;
 pub(crate) mod sql_text;
-pub(crate) mod statements;
 pub(crate) mod types;
 pub(crate) mod values;

@@ -2,125 +2,67 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, ObjectName, SelectItem, SetExpr, Statement};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
+use quire_binder::Type as BoundType;
 use quire_plpgsql::{Error, Known, RowType, Scalar, Sql, Type};
 use quire_types::{Catalog, SqlType, TypeId};
 
 use crate::SqlError;
+use crate::names::functions::{type_of_column, type_of_rows};
 use crate::names::resolver::Resolver;
-use crate::names::user_types;
 use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::sql_text::Text;
 use crate::syntax::ast::object_name;
-use crate::syntax::identifiers::{fold, missing_relation};
 use crate::syntax::parse;
-use crate::syntax::type_names::{domain_of, name_with_digits, second_digits, sql_type};
-
-/// Types of PostgreSQL's that are another by their values.
-const KEPT_AS: [(&str, SqlType); 3] = [("refcursor", SqlType::Text), ("name", SqlType::Text), ("oid", SqlType::Int8)];
 
 impl StatementContext {
     /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.
     pub(crate) fn type_named(&self, text: &str) -> Result<Type, SqlError> {
-        let (path, catalog) = (self.search_path(), self.cell.get().catalog);
+        let (path, catalog) = (self.search_path(), self.cell.catalog());
         let resolver = Resolver { catalog: &catalog, search_path: &path };
-        if let Some((name, kind)) = text.rsplit_once('%') {
-            return match kind.trim().to_lowercase().as_str() {
-                "type" => self.column_type(&object_name(name.trim())?, &resolver),
-                "rowtype" => rows_of(&object_name(name.trim())?, &resolver),
-                _ => Err(SqlError::syntax("syntax error at or near \"%\"")),
-            };
+        let Some((name, kind)) = text.rsplit_once('%') else {
+            return Ok(described(BoundType::named(&data_type(text)?, &catalog, &path).map_err(SqlError::without_place)?, &catalog, &path));
+        };
+        let name = object_name(name.trim())?;
+        match kind.trim().to_lowercase().as_str() {
+            "type" if name.0.len() < 2 => Err(SqlError::new("42704", format!("type \"{name}%TYPE\" does not exist"))),
+            "type" => Ok(described(type_of_column(&name, &resolver)?, &catalog, &path)),
+            "rowtype" => {
+                let row = row_type(TypeId(type_of_rows(&name, &resolver)?.oid), &catalog, &path);
+                row.map(Type::Row).ok_or_else(|| SqlError::new("42809", format!("type {name} is not composite")))
+            }
+            _ => Err(SqlError::syntax("syntax error at or near \"%\"")),
         }
-        let bare = text.trim().to_lowercase();
-        let bare = bare.strip_prefix("pg_catalog.").unwrap_or(&bare);
-        match bare {
-            "record" => return Ok(Type::Record),
-            "void" => return Ok(Type::Void),
-            _ => {}
-        }
-        if let Some((name, ty)) = KEPT_AS.iter().find(|(name, _)| *name == bare) {
-            return Ok(Type::Scalar(Scalar { ty: *ty, name: (*name).into(), has_own_cast: false }));
-        }
-        let data_type = self.types_named(vec![data_type(text)?])?.pop().ok_or_else(|| SqlError::internal("a type has got lost"))?;
-        let ty = sql_type(&data_type)?;
-        Ok(with_second_digits(described(ty, domain_of(&data_type), &catalog, &path), second_digits(&data_type)))
     }
-
-    /// `t.a%TYPE`
-    fn column_type(&self, name: &ObjectName, resolver: &Resolver<'_>) -> Result<Type, SqlError> {
-        let mut relation = name.clone();
-        let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).filter(|_| !relation.0.is_empty());
-        let column = column.ok_or_else(|| SqlError::new("42704", format!("type \"{name}%TYPE\" does not exist")))?;
-        let missing = || SqlError::new("42703", format!("column \"{column}\" of relation \"{relation}\" does not exist"));
-        if let Some(table) = resolver.find_table(&relation)? {
-            let column = table.column_index(&column).map(|at| &table.columns[at]).ok_or_else(missing)?;
-            return Ok(with_second_digits(described(column.ty, column.domain, resolver.catalog, resolver.search_path), column.digits));
-        }
-        if let Some(view) = resolver.find_view(&relation)? {
-            let (_, ty) = view.columns.iter().find(|(name, _)| *name == column).ok_or_else(missing)?;
-            return Ok(described(*ty, None, resolver.catalog, resolver.search_path));
-        }
-        if let Some(ty) = resolver.find_type(&relation)? {
-            let part = ty.attributes().iter().find(|part| part.name == column && !part.is_dropped).ok_or_else(missing)?;
-            return Ok(described(part.ty, None, resolver.catalog, resolver.search_path));
-        }
-        Err(missing_relation(&relation))
-    }
-}
-
-/// `t%ROWTYPE`
-fn rows_of(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Type, SqlError> {
-    let relation = match resolver.find_table(name)? {
-        Some(table) => Some(TypeId::of_rows(table.id)),
-        None => resolver.find_view(name)?.map(|view| TypeId::of_rows(view.id)),
-    };
-    let id = match relation {
-        Some(id) => Some(id),
-        None => resolver.find_type(name)?.map(|ty| ty.id),
-    };
-    let id = id.ok_or_else(|| missing_relation(name))?;
-    row_type(id, resolver.catalog, resolver.search_path)
-        .map(Type::Row)
-        .ok_or_else(|| SqlError::new("42809", format!("type {name} is not composite")))
 }
 
 /// The fields of a composite type or of a relation's rows.
 pub(crate) fn row_type(id: TypeId, catalog: &Catalog, path: &[String]) -> Option<Arc<RowType>> {
-    let parts = catalog.attributes(id)?;
-    let fields =
-        parts.iter().filter(|part| !part.is_dropped).map(|part| (Arc::from(part.name.as_str()), scalar(part.ty, None, catalog, path)));
-    let name = user_types::named(catalog, path, SqlType::Composite(id).name());
-    Some(Arc::new(RowType { name: name.into(), id, fields: fields.collect() }))
+    let ty = BoundType::new(id.0);
+    let fields = ty.attributes(catalog)?.into_iter().map(|(name, ty)| (Arc::from(name), scalar(ty.base(catalog), catalog, path)));
+    Some(Arc::new(RowType { name: ty.visible_name(catalog, path).into(), id, fields: fields.collect() }))
 }
 
 /// What a variable of a type is.
-pub(crate) fn described(ty: SqlType, domain: Option<TypeId>, catalog: &Catalog, path: &[String]) -> Type {
-    if let (SqlType::Composite(id), None) = (ty, domain) {
-        return row_type(id, catalog, path).map_or(Type::Record, Type::Row);
-    }
-    Type::Scalar(scalar(ty, domain, catalog, path))
-}
-
-/// `timestamp(0)` and its kind, where there are such digits.
-fn with_second_digits(ty: Type, digits: Option<u8>) -> Type {
-    match (ty, digits) {
-        (Type::Scalar(Scalar { ty, has_own_cast: false, .. }), Some(digits)) => {
-            Type::Scalar(Scalar { ty, name: name_with_digits(ty, digits).into(), has_own_cast: true })
-        }
-        (ty, _) => ty,
+pub(crate) fn described(ty: BoundType, catalog: &Catalog, path: &[String]) -> Type {
+    match ty {
+        BoundType::VOID => Type::Void,
+        BoundType::RECORD | BoundType::TRIGGER => Type::Record,
+        _ if ty.is_row(catalog) && !ty.is_domain(catalog) => row_type(TypeId(ty.oid), catalog, path).map_or(Type::Record, Type::Row),
+        _ => Type::Scalar(scalar(ty, catalog, path)),
     }
 }
 
-fn scalar(ty: SqlType, domain: Option<TypeId>, catalog: &Catalog, path: &[String]) -> Scalar {
-    let of_domain = domain.and_then(|id| catalog.types.get(id)).map(|domain| user_types::shown(catalog, path, domain));
-    let has_own_cast = of_domain.is_some();
-    let name = of_domain.unwrap_or_else(|| user_types::named(catalog, path, ty.name()));
-    Scalar { ty, name: name.into(), has_own_cast }
+fn scalar(ty: BoundType, catalog: &Catalog, path: &[String]) -> Scalar {
+    let held = ty.sql_type(catalog).unwrap_or(SqlType::Text);
+    let plain = BoundType::of(held);
+    let has_own_cast = ty.modifier != plain.modifier || !ty.is_builtin() && !ty.is(plain);
+    Scalar { ty: held, name: ty.full_name(catalog, path).into(), has_own_cast, declared: (ty != plain).then_some((ty.oid, ty.modifier)) }
 }
 
 /// A type as SQL writes it.
-pub(crate) fn data_type(text: &str) -> Result<DataType, SqlError> {
+fn data_type(text: &str) -> Result<DataType, SqlError> {
     let refused = || SqlError::syntax(format!("syntax error at or near \"{text}\""));
     let mut statements = parse::parse(&format!("SELECT CAST(NULL AS {text})"))?;
     let (Some(Statement::Query(query)), true) = (statements.pop(), statements.is_empty()) else { return Err(refused()) };

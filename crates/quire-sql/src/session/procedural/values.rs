@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array, StringViewArray, new_null_array,
+    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array, StringViewArray, StructArray, new_null_array,
 };
-use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, Int16Type, Int32Type, Int64Type};
-use quire_functions::functions::exact_array;
-use quire_plpgsql::{Datum, Row, Value};
+use quire_binder::Type;
+use quire_plpgsql::{Datum, Row, Scalar, Value};
 use quire_types::SqlType;
 
 use crate::SqlError;
+use crate::base::wire_values::field_of;
 
 /// A value of a column.
 pub(crate) fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> Value {
@@ -28,12 +28,9 @@ pub(crate) fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> Value {
         DataType::Utf8View => Datum::Text(array.as_string_view().value(row).into()),
         DataType::Struct(fields) if matches!(ty, SqlType::Composite(_)) => {
             let columns = array.as_struct().columns();
-            let parts = fields.iter().zip(columns).enumerate().map(|(at, (field, column))| {
+            let parts = fields.iter().zip(columns).map(|(field, column)| {
                 let ty = SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text);
-                // The parts of ROW (…) have numbers, which PostgreSQL counts from 1.
-                let has_number = *field.name() == format!("c{at}");
-                let name = if has_number { format!("f{}", at + 1).into() } else { Arc::from(field.name().as_str()) };
-                (name, from_array(column, row, ty))
+                (Arc::from(field.name().as_str()), from_array(column, row, ty))
             });
             Datum::Row(Arc::new(Row { ty: None, fields: parts.collect() }))
         }
@@ -42,23 +39,12 @@ pub(crate) fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> Value {
     Value { ty, datum }
 }
 
-/// The same value, kept as that type has it: numerics have two forms.
-pub(crate) fn retyped(value: Value, ty: SqlType) -> Result<Value, SqlError> {
-    let datum = match value.datum {
-        Datum::Other(array) if *array.data_type() != ty.arrow() => {
-            let exact = if ty.arrow() == DataType::LargeBinary { exact_array(&array) } else { None };
-            let array = match exact {
-                Some(array) => array,
-                None => cast(&array, &ty.arrow()).map_err(|error| SqlError::internal(error.to_string()))?,
-            };
-            Datum::Other(array)
-        }
-        datum => datum,
-    };
-    Ok(Value { ty, datum })
+/// The type that a variable is declared with.
+pub(crate) fn declared_type(scalar: &Scalar) -> Type {
+    scalar.declared.map_or_else(|| Type::of(scalar.ty), |(oid, modifier)| Type { oid, modifier })
 }
 
-/// An array of one item, of the type's Arrow type. Rows have none of their own.
+/// An array of one item, of the type's Arrow type. A row is a struct.
 pub(crate) fn to_array(value: &Value) -> Result<ArrayRef, SqlError> {
     let arrow = value.ty.arrow();
     let mismatch = || SqlError::internal("a variable has a value of another type");
@@ -71,6 +57,11 @@ pub(crate) fn to_array(value: &Value) -> Result<ArrayRef, SqlError> {
         (Datum::Float(number), _) => Arc::new(Float64Array::from(vec![*number])),
         (Datum::Text(text), _) => Arc::new(StringViewArray::from(vec![&**text])),
         (Datum::Other(array), _) => array.clone(),
-        (Datum::Row(_), _) => return Err(mismatch()),
+        (Datum::Row(row), _) => {
+            let columns = row.fields.iter().map(|(_, value)| to_array(value)).collect::<Result<Vec<_>, _>>()?;
+            let fields =
+                row.fields.iter().zip(&columns).map(|((name, value), column)| field_of(column, value.ty).with_name(&**name)).collect();
+            Arc::new(StructArray::try_new_with_length(fields, columns, None, 1).map_err(|_| mismatch())?)
+        }
     })
 }

@@ -13,7 +13,7 @@ use crate::syntax::clauses::{refuse, syntax_error};
 /// The window functions that take their value from one row. DataFusion carries out IGNORE NULLS for them and for `array_agg`.
 const PICK_ROW: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_value"];
 
-/// Checks one node. The walk reaches its operands. DataFusion refuses the operators and the kinds of constants that it does not know.
+/// Checks one node. The walk reaches its operands. The binder refuses the operators and the kinds of constants that it does not know.
 pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
     match expr {
         Expr::Identifier(_)
@@ -97,7 +97,7 @@ fn access(step: &AccessExpr) -> Result<(), SqlError> {
 fn interval(interval: &Interval) -> Result<(), SqlError> {
     use DateTimeField::{Day, Hour, Minute, Month, Second, Year};
     let Interval { value, leading_field, leading_precision, last_field, fractional_seconds_precision } = interval;
-    // After a number DataFusion reads every unit. After a string only the standard's six fields are read.
+    // After a number the binder reads every unit. After a string only the standard's six fields are read.
     let is_string = matches!(value.as_ref(), Expr::Value(constant) if !matches!(constant.value, Value::Number(_, _)));
     let mut fields = leading_field.iter().chain(last_field);
     if is_string && let Some(field) = fields.find(|field| !matches!(field, Year | Month | Day | Hour | Minute | Second)) {
@@ -169,7 +169,7 @@ pub(super) fn sort_key(key: &OrderByExpr) -> Result<(), SqlError> {
     refuse(&[(with_fill.is_some(), "WITH")])
 }
 
-/// Refuses the modifiers that `type_names::sql_type` does not read. That function refuses the types that Quire lacks.
+/// Refuses the modifiers that the binder does not read. The binder refuses the types that Quire lacks.
 pub(super) fn data_type(mut ty: &DataType) -> Result<(), SqlError> {
     use DataType as T;
     // The size of an array has no effect in PostgreSQL either.

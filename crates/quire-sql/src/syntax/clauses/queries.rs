@@ -1,6 +1,6 @@
 //! The clauses of queries: WITH, SELECT, FROM, joins, ORDER BY and the limits.
 //!
-//! DataFusion carries out a few forms that PostgreSQL does not have: QUALIFY, GROUP BY ALL, UNION BY NAME, and semi and anti joins. They pass.
+//! The binder carries out a few forms that PostgreSQL does not have: QUALIFY, GROUP BY ALL, UNION BY NAME, and semi and anti joins. They pass.
 
 use datafusion::sql::sqlparser::ast::{
     Cte, Distinct, Fetch, GroupByExpr, Join, JoinConstraint, JoinOperator, LimitClause, LockClause, NamedWindowDefinition, NamedWindowExpr,
@@ -260,17 +260,12 @@ fn alias_without_types(TableAlias { explicit: _, name: _, columns, at }: &TableA
 
 fn table_sample(sample: &TableSampleKind) -> Result<(), SqlError> {
     let (TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) = sample;
-    // `samples` refuses the methods that PostgreSQL lacks.
+    // The binder refuses the methods that PostgreSQL lacks.
     let TableSample { modifier: _, name: _, quantity, seed: None | Some(TableSampleSeed { modifier: _, value: _ }), bucket, offset } =
         sample.as_ref();
     let counts_rows = |TableSampleQuantity { parenthesized: _, value: _, unit }: &TableSampleQuantity| match unit {
         None | Some(TableSampleUnit::Percent) => false,
         Some(TableSampleUnit::Rows) => true,
     };
-    refuse(&[(quantity.as_ref().is_some_and(counts_rows), "ROWS"), (bucket.is_some(), "BUCKET")])?;
-    // sqlparser takes the query's OFFSET for a part of the sample.
-    match offset {
-        Some(_) => Err(SqlError::unsupported("OFFSET directly after TABLESAMPLE").with_hint("Write LIMIT ALL before OFFSET.")),
-        None => Ok(()),
-    }
+    refuse(&[(quantity.as_ref().is_some_and(counts_rows), "ROWS"), (bucket.is_some(), "BUCKET"), (offset.is_some(), "OFFSET")])
 }

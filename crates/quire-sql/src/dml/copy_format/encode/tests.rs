@@ -8,7 +8,7 @@ use arrow::record_batch::RecordBatch;
 use super::{COPY_DATA, CopyEncoder};
 use crate::base::result::CopyPart;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions};
-use crate::values::{Home, Style, write_text};
+use crate::values::{Style, TimeContext, write_text};
 
 /// The bodies of a part's messages.
 pub(crate) fn bodies(part: &CopyPart) -> Vec<&[u8]> {
@@ -25,7 +25,7 @@ pub(crate) fn bodies(part: &CopyPart) -> Vec<&[u8]> {
 
 fn encoded(options: CopyOptions, array: ArrayRef) -> (CopyEncoder, CopyPart) {
     let batch = RecordBatch::try_from_iter([("c", array)]).expect("one column is a batch");
-    let mut encoder = CopyEncoder::new(options, &batch.schema(), Style::default(), Home::unknown()).expect("the options are valid");
+    let mut encoder = CopyEncoder::new(options, &batch.schema(), Style::default(), TimeContext::unknown()).expect("the options are valid");
     let part = encoder.encode(&batch).expect("UTF-8 has every character");
     (encoder, part)
 }

@@ -1,0 +1,257 @@
+//! The types, casts, operators and functions of PostgreSQL 15 and of the extensions that Quire has.
+//!
+//! `scripts/builtins.sh` writes the tables from a server's catalogs. Only `own_functions.tsv` is written by hand.
+
+use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
+use std::sync::LazyLock;
+
+use crate::Type;
+use crate::tree::{CastContext, Volatility};
+
+/// A row of `pg_type`.
+#[derive(Debug)]
+pub struct TypeInfo {
+    pub ty: Type,
+    pub name: &'static str,
+    /// `typtype`: `b` for a base type, `p` for a pseudo-type, `r` for a range, `m` for a multirange.
+    pub kind: u8,
+    /// `typcategory`
+    pub category: u8,
+    pub is_preferred: bool,
+    /// The type that a subscript yields. Only category `A` has true arrays.
+    pub element: Option<Type>,
+    pub array: Option<Type>,
+    /// Of a range or a multirange: the types of the bounds, of the range and of the multirange.
+    pub range: Option<[Type; 3]>,
+}
+
+/// A row of `pg_cast`.
+#[derive(Debug)]
+pub struct CastInfo {
+    pub context: CastContext,
+    /// PostgreSQL casts without a function: both types have the same bytes there.
+    pub is_binary: bool,
+    pub volatility: Volatility,
+}
+
+/// What a call computes its result from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FunctionKind {
+    Scalar,
+    Aggregate,
+    /// `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)`. The last argument of the signature is the sort key.
+    OrderedSet,
+    /// `rank(3) WITHIN GROUP (ORDER BY x)`
+    Hypothetical,
+    Window,
+}
+
+/// A row of `pg_proc`.
+#[derive(Debug)]
+pub struct Signature {
+    pub name: &'static str,
+    pub arguments: Vec<Type>,
+    pub result: Type,
+    pub kind: FunctionKind,
+    pub volatility: Volatility,
+    pub is_strict: bool,
+    pub returns_set: bool,
+    /// The element type of the last argument, if that is VARIADIC.
+    pub variadic: Option<Type>,
+    /// The names of the arguments; empty if they have none.
+    pub names: Vec<&'static str>,
+    /// The defaults of the last arguments, as the texts of constants.
+    pub defaults: Vec<&'static str>,
+    /// The OUT arguments.
+    pub columns: Vec<(&'static str, Type)>,
+    pub extension: Option<&'static str>,
+    /// 0 for the functions of extensions and for Quire's own.
+    pub oid: u32,
+}
+
+/// A row of `pg_operator`.
+#[derive(Debug)]
+pub struct Operator {
+    pub name: &'static str,
+    /// One for a prefix operator, otherwise two.
+    pub operands: Vec<Type>,
+    pub result: Type,
+    pub function: &'static Signature,
+    /// 0 for the operators of extensions.
+    pub oid: u32,
+}
+
+/// Each row exists once, so its address identifies it.
+macro_rules! identified_by_address {
+    ($($row:ty),*) => {$(
+        impl PartialEq for $row {
+            fn eq(&self, other: &Self) -> bool {
+                std::ptr::eq(self, other)
+            }
+        }
+
+        impl Eq for $row {}
+
+        impl Hash for $row {
+            fn hash<H: Hasher>(&self, state: &mut H) {
+                std::ptr::hash(self, state);
+            }
+        }
+    )*};
+}
+
+identified_by_address!(Signature, Operator);
+
+/// All types, by oid.
+pub fn types() -> &'static [TypeInfo] {
+    static ALL: LazyLock<Vec<TypeInfo>> = LazyLock::new(|| rows(include_str!("types.tsv")).map(read_type).collect());
+    &ALL
+}
+
+/// The type with an oid.
+pub fn type_info(oid: u32) -> Option<&'static TypeInfo> {
+    types().binary_search_by_key(&oid, |info| info.ty.oid).ok().map(|at| &types()[at])
+}
+
+/// The type with a name of `pg_type`, such as `int4` or `_text`.
+pub fn type_named(name: &str) -> Option<&'static TypeInfo> {
+    static BY_NAME: LazyLock<HashMap<&str, &TypeInfo>> = LazyLock::new(|| types().iter().map(|info| (info.name, info)).collect());
+    BY_NAME.get(name).copied()
+}
+
+/// The cast between two types. A cast from a type to itself applies a modifier.
+pub fn cast(source: Type, target: Type) -> Option<&'static CastInfo> {
+    static ALL: LazyLock<Vec<((u32, u32), CastInfo)>> = LazyLock::new(|| {
+        let mut all: Vec<_> = rows(include_str!("casts.tsv")).map(read_cast).collect();
+        all.sort_by_key(|(types, _)| *types);
+        all
+    });
+    ALL.binary_search_by_key(&(source.oid, target.oid), |(types, _)| *types).ok().map(|at| &ALL[at].1)
+}
+
+/// All functions, by name.
+pub fn functions() -> &'static [Signature] {
+    static ALL: LazyLock<Vec<Signature>> = LazyLock::new(|| {
+        let mut all: Vec<_> =
+            rows(include_str!("functions.tsv")).chain(rows(include_str!("own_functions.tsv"))).map(read_function).collect();
+        all.sort_by_key(|function| function.name);
+        all
+    });
+    &ALL
+}
+
+/// The overloads of a function.
+pub fn functions_named(name: &str) -> &'static [Signature] {
+    named(functions(), name, |function| function.name)
+}
+
+/// The function that is declared with exactly these arguments.
+pub fn function(name: &str, arguments: &[Type]) -> Option<&'static Signature> {
+    functions_named(name).iter().find(|function| have_same_oids(&function.arguments, arguments))
+}
+
+/// All operators, by name.
+pub fn operators() -> &'static [Operator] {
+    static ALL: LazyLock<Vec<Operator>> = LazyLock::new(|| rows(include_str!("operators.tsv")).map(read_operator).collect());
+    &ALL
+}
+
+/// The overloads of an operator.
+pub fn operators_named(name: &str) -> &'static [Operator] {
+    named(operators(), name, |operator| operator.name)
+}
+
+/// The operator that is declared with exactly these operands.
+pub fn operator(name: &str, operands: &[Type]) -> Option<&'static Operator> {
+    operators_named(name).iter().find(|operator| have_same_oids(&operator.operands, operands))
+}
+
+fn have_same_oids(left: &[Type], right: &[Type]) -> bool {
+    left.iter().map(|ty| ty.oid).eq(right.iter().map(|ty| ty.oid))
+}
+
+fn named<T>(sorted: &'static [T], name: &str, name_of: fn(&T) -> &str) -> &'static [T] {
+    let rest = &sorted[sorted.partition_point(|row| name_of(row) < name)..];
+    &rest[..rest.partition_point(|row| name_of(row) == name)]
+}
+
+/// The rows behind a table's header. A row may omit its last fields if they are empty.
+fn rows<const N: usize>(table: &'static str) -> impl Iterator<Item = [&'static str; N]> {
+    table.lines().filter(|line| !line.is_empty() && !line.starts_with("# ")).skip(1).map(|line| {
+        let mut fields = line.split('\t');
+        std::array::from_fn(|_| fields.next().unwrap_or_default())
+    })
+}
+
+fn listed(field: &'static str) -> impl Iterator<Item = &'static str> {
+    field.split_terminator(',').map(str::trim)
+}
+
+fn known_type(name: &str) -> Type {
+    type_named(name).unwrap_or_else(|| unreachable!("a table of built-ins names the unknown type {name}")).ty
+}
+
+fn volatility(letter: &str) -> Volatility {
+    match letter {
+        "s" => Volatility::Stable,
+        "v" => Volatility::Volatile,
+        _ => Volatility::Immutable,
+    }
+}
+
+fn read_type([oid, name, kind, category, preferred, element, array, subtype, range, multirange]: [&'static str; 10]) -> TypeInfo {
+    let ty = |oid: &str| oid.parse().ok().map(Type::new);
+    TypeInfo {
+        ty: ty(oid).expect("each type has an oid"),
+        name,
+        kind: kind.as_bytes()[0],
+        category: category.as_bytes()[0],
+        is_preferred: preferred == "t",
+        element: ty(element),
+        array: ty(array),
+        range: ty(subtype).and_then(|subtype| Some([subtype, ty(range)?, ty(multirange)?])),
+    }
+}
+
+fn read_cast([source, target, context, method, letter]: [&'static str; 5]) -> ((u32, u32), CastInfo) {
+    let context = match context {
+        "i" => CastContext::Implicit,
+        "a" => CastContext::Assignment,
+        _ => CastContext::Explicit,
+    };
+    ((known_type(source).oid, known_type(target).oid), CastInfo { context, is_binary: method == "b", volatility: volatility(letter) })
+}
+
+fn read_function([name, arguments, result, flags, variadic, names, defaults, columns, extension, oid]: [&'static str; 10]) -> Signature {
+    let constant = |sql: &'static str| sql.split_once("::").map_or(sql, |(literal, _)| literal).trim_matches('\'');
+    Signature {
+        name,
+        arguments: listed(arguments).map(known_type).collect(),
+        result: known_type(result),
+        kind: match &flags[..1] {
+            "a" => FunctionKind::Aggregate,
+            "o" => FunctionKind::OrderedSet,
+            "h" => FunctionKind::Hypothetical,
+            "w" => FunctionKind::Window,
+            _ => FunctionKind::Scalar,
+        },
+        volatility: volatility(&flags[1..2]),
+        is_strict: flags.contains('!'),
+        returns_set: flags.contains('*'),
+        variadic: listed(variadic).map(known_type).next(),
+        names: listed(names).collect(),
+        defaults: listed(defaults).map(constant).collect(),
+        columns: listed(columns).filter_map(|column| column.split_once(':')).map(|(name, ty)| (name, known_type(ty))).collect(),
+        extension: listed(extension).next(),
+        oid: oid.parse().unwrap_or(0),
+    }
+}
+
+fn read_operator([name, operands, result, function_name, oid]: [&'static str; 5]) -> Operator {
+    let operands: Vec<Type> = listed(operands).map(known_type).collect();
+    // A few operators share the function of a type with the same bytes.
+    let function = function(function_name, &operands).or_else(|| functions_named(function_name).first());
+    let function = function.expect("each operator has a function");
+    Operator { name, operands, result: known_type(result), function, oid: oid.parse().unwrap_or(0) }
+}

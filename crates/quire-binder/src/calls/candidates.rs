@@ -1,0 +1,180 @@
+//! The functions that a name can mean, and how each would take the arguments of a call.
+
+use std::sync::Arc;
+
+use quire_types::{ArgumentDef, ArgumentMode, FunctionDef, FunctionId};
+
+use super::{Arguments, QualifiedName};
+use crate::builtins::{self, Signature};
+use crate::names::schemas;
+use crate::tree::{Defined, Function};
+use crate::{Binder, Type};
+
+/// A function that has a parameter for each argument of a call, and a default for each other parameter.
+pub(super) struct Candidate {
+    pub(super) function: Function,
+    /// The types of all parameters.
+    pub(super) parameters: Vec<Type>,
+    /// For each argument: the place of its parameter.
+    pub(super) places: Vec<usize>,
+    /// For each argument: the type that the function takes.
+    pub(super) taken: Vec<Type>,
+    /// The last arguments are the elements of a VARIADIC parameter.
+    pub(super) is_spread: bool,
+    /// Another function of the schema takes the same arguments.
+    pub(super) is_ambiguous: bool,
+    /// The place of the function's schema in the search path.
+    rank: usize,
+}
+
+/// The functions among which a call is looked up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Among {
+    /// Those that PostgreSQL would have in this database. They come first, so that a call means what it means there.
+    Defined,
+    /// Also Quire's own, and those of extensions that the database has not created.
+    All,
+}
+
+/// What built-in functions and those of users have in common.
+struct Declaration<'d> {
+    types: Vec<Type>,
+    names: Vec<&'d str>,
+    /// How many of the last parameters have defaults.
+    defaults: usize,
+    /// The element type of a VARIADIC parameter.
+    variadic: Option<Type>,
+}
+
+/// The parameters for which a call gives arguments. CALL also gives one for each OUT parameter.
+pub(super) fn parameters_of(def: &FunctionDef, is_call: bool) -> impl Iterator<Item = &ArgumentDef> {
+    def.arguments.iter().filter(move |parameter| parameter.mode.is_given() || is_call && def.is_procedure())
+}
+
+impl Declaration<'_> {
+    fn candidate(self, function: Function, rank: usize, args: &Arguments) -> Option<Candidate> {
+        let (count, positional) = (self.types.len(), args.values.len() - args.names.len());
+        let variadic = self.variadic.filter(|_| !args.is_variadic);
+        let spread = variadic.filter(|_| positional >= count);
+        if variadic.is_some() && !args.names.is_empty() || spread.is_none() && args.values.len() > count {
+            return None;
+        }
+        let mut places: Vec<usize> = (0..positional).map(|place| place.min(count - 1)).collect();
+        for name in &args.names {
+            places.push(self.names.iter().position(|known| known == name).filter(|place| *place >= positional)?);
+        }
+        if (positional..count - self.defaults).any(|place| !places.contains(&place)) {
+            return None;
+        }
+        let taken = places.iter().map(|place| spread.filter(|_| place + 1 == count).unwrap_or(self.types[*place])).collect();
+        Some(Candidate { function, parameters: self.types, places, taken, is_spread: spread.is_some(), is_ambiguous: false, rank })
+    }
+}
+
+impl Binder<'_> {
+    /// Of candidates that take the same types, the first in the search path hides the others, and a plain one hides a variadic one.
+    pub(super) fn candidates(&self, name: &QualifiedName, args: &Arguments, among: Among) -> Vec<Candidate> {
+        let overloads = builtins::functions_named(&name.name);
+        // The search path of a reader must not change what a stored definition calls.
+        let is_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty() && among == Among::Defined;
+        let of_users = self.user_functions(name).into_iter().filter(|_| !is_builtin);
+        let mut all: Vec<Candidate> = of_users
+            .filter_map(|(rank, def)| self.declaration(def, args.is_call).candidate(Function::User(Defined(def.clone())), rank, args))
+            .collect();
+        let (is_shared, given) = (overloads.iter().any(|signature| signature.extension.is_none()), args.types());
+        for signature in overloads.iter().filter(|signature| self.is_in_schema(signature, name)) {
+            let is_extra = signature.oid == 0 && signature.extension.and_then(|name| self.catalog.extension(name)).is_none();
+            if is_extra && among == Among::Defined || is_shared && self.lacks_types(signature, &given) {
+                continue;
+            }
+            // Quire's own `min` and `max` of `record` take only anonymous rows.
+            if is_extra
+                && signature.extension.is_none()
+                && signature.arguments == [Type::RECORD]
+                && !given.iter().all(|ty| ty.is(Type::RECORD))
+            {
+                continue;
+            }
+            let Signature { arguments, names, defaults, variadic, .. } = signature;
+            let declaration = Declaration { types: arguments.clone(), names: names.clone(), defaults: defaults.len(), variadic: *variadic };
+            let rank = if signature.oid == 0 { usize::MAX } else { self.rank("pg_catalog") };
+            all.extend(declaration.candidate(Function::Builtin(signature), rank, args));
+        }
+        all.sort_by_key(|candidate| (candidate.rank, candidate.is_spread));
+        let mut visible: Vec<Candidate> = Vec::with_capacity(all.len());
+        for candidate in all {
+            match visible.iter_mut().find(|earlier| earlier.taken == candidate.taken) {
+                Some(earlier) => earlier.is_ambiguous |= (earlier.rank, earlier.is_spread) == (candidate.rank, candidate.is_spread),
+                None => visible.push(candidate),
+            }
+        }
+        visible
+    }
+
+    /// Whether a name means only functions of users that return sets of values which are no arrays.
+    pub(crate) fn names_set_of_scalars(&self, name: &QualifiedName) -> bool {
+        let functions = self.user_functions(name);
+        let returns_scalars = |def: &FunctionDef| def.returns_set && Type::of_function(def.returns).element(self.catalog).is_none();
+        !functions.is_empty() && functions.iter().all(|(_, def)| returns_scalars(def))
+    }
+
+    /// A schema's place in the search path, from 1. `pg_catalog` comes before all unless the path names it.
+    fn rank(&self, schema: &str) -> usize {
+        self.env.search_path().iter().position(|name| name == schema).map_or(0, |place| place + 1)
+    }
+
+    fn user_functions(&self, name: &QualifiedName) -> Vec<(usize, &Arc<FunctionDef>)> {
+        let functions = &self.catalog.functions;
+        let named = |schema, name: &str| functions.0.values_of(schema).filter(|def| def.name == name).collect::<Vec<_>>();
+        if functions.0.is_empty() {
+            return vec![];
+        }
+        // Earlier releases stored the id of any of the overloads, and chose among them by the types of the arguments.
+        if let Some(stored) = name.function_id().and_then(|id| functions.get(id)) {
+            return named(stored.schema, &stored.name).into_iter().map(|def| (usize::from(def.id != stored.id), def)).collect();
+        }
+        let found = schemas(self.catalog, self.env.search_path(), name.schema.as_deref()).into_iter().flat_map(|id| named(id, &name.name));
+        // The temporary schema, which the path does not name, must not hide a function.
+        let rank = |def: &FunctionDef| self.catalog.schemas.get(&def.schema).map(|schema| self.rank(&schema.name)).filter(|rank| *rank > 0);
+        found.map(|def| (rank(def).unwrap_or(usize::MAX - 1), def)).collect()
+    }
+
+    fn declaration<'d>(&self, def: &'d FunctionDef, is_call: bool) -> Declaration<'d> {
+        let parameters = || parameters_of(def, is_call);
+        let variadic = parameters().last().filter(|last| last.mode == ArgumentMode::Variadic);
+        Declaration {
+            types: parameters().map(|parameter| Type::of_function(parameter.ty)).collect(),
+            names: parameters().map(|parameter| parameter.name.as_deref().unwrap_or_default()).collect(),
+            defaults: parameters().fold(0, |count, parameter| if parameter.default.is_some() { count + 1 } else { 0 }),
+            variadic: variadic.map(|last| match Type::of_function(last.ty) {
+                Type::ANYARRAY => Type::ANYELEMENT,
+                Type::ANYCOMPATIBLEARRAY => Type::ANYCOMPATIBLE,
+                ty => ty.element(self.catalog).unwrap_or(ty),
+            }),
+        }
+    }
+
+    /// The functions of an extension need no schema, and can be named with the extension's.
+    fn is_in_schema(&self, signature: &Signature, name: &QualifiedName) -> bool {
+        match name.schema.as_deref() {
+            None | Some("pg_catalog") => true,
+            Some("information_schema") => signature.name.starts_with("_pg_"),
+            Some(schema) => (signature.extension.and_then(|extension| self.catalog.extension(extension)))
+                .is_some_and(|place| self.catalog.schema_by_name(schema).is_some_and(|schema| schema.id == place)),
+        }
+    }
+
+    /// Whether a function takes the type of an extension that neither the database nor an argument has.
+    pub(super) fn lacks_types(&self, signature: &Signature, given: &[Type]) -> bool {
+        let is_absent = |ty: &Type| !given.contains(ty) && ty.extension().is_some_and(|name| self.catalog.extension(name).is_none());
+        signature.extension.is_some() && signature.arguments.iter().any(is_absent)
+    }
+}
+
+impl QualifiedName {
+    /// The id in `"function:id"."name"`, by which a stored definition calls a user's function.
+    pub(super) fn function_id(&self) -> Option<FunctionId> {
+        let id = self.schema.as_ref().unwrap_or(&self.name).strip_prefix("function:")?;
+        id.trim_end_matches(":aggregate").parse().ok().map(FunctionId)
+    }
+}

@@ -1,0 +1,244 @@
+//! Calls of functions, aggregates, procedures and operators.
+//!
+//! `candidates` finds what a name can mean, `selection` chooses by the types of the arguments, and `arguments` converts them and puts
+//! them in their places.
+
+mod aggregates;
+mod arguments;
+mod candidates;
+mod name;
+mod operators;
+mod selection;
+
+pub(crate) use arguments::Arguments;
+use candidates::{Among, Candidate};
+pub(crate) use name::QualifiedName;
+use quire_types::ArgumentMode;
+use selection::Mismatch;
+use sqlparser::ast;
+
+use crate::builtins::{self, FunctionKind, Signature};
+use crate::coerce::{Conversion, conversion};
+use crate::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Position};
+use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
+
+/// What a name means for the arguments of a call.
+enum Meaning {
+    Function(Candidate),
+    /// `text(x)` is `x::text`.
+    Cast(Type),
+    /// `x(row)` is `(row).x`.
+    Field,
+}
+
+/// A call with its arguments converted, before the clauses of aggregates and windows are looked at.
+enum Resolved {
+    Call(Call, Type, FunctionKind),
+    Value(Expr),
+}
+
+/// The fields of the row that one of the query engine's two constructors makes.
+fn constructed_struct(function: &str, args: &[Expr]) -> Option<Vec<(String, Type)>> {
+    let named = |pair: &[Expr]| match pair[0].as_constant() {
+        Some(Constant::Text(name)) => Some((name.to_string(), pair[1].ty.plain())),
+        _ => None,
+    };
+    match function {
+        "struct" => Some(args.iter().enumerate().map(|(place, value)| (format!("c{place}"), value.ty.plain())).collect()),
+        "named_struct" => args.chunks_exact(2).map(named).collect(),
+        _ => None,
+    }
+}
+
+impl Binder<'_> {
+    /// Calls a built-in function.
+    pub fn call(&mut self, name: &str, args: Vec<Expr>, at: Position) -> Result<Expr> {
+        self.plain_call(&QualifiedName { schema: Some("pg_catalog".into()), name: name.into(), at }, args.into())
+    }
+
+    /// Binds a call in FROM.
+    pub fn function_call(&mut self, name: &ast::ObjectName, args: &[ast::FunctionArg]) -> Result<Expr> {
+        if let Some(value) = self.keyword_function(name, args)? {
+            return Ok(value);
+        }
+        let args = self.call_arguments(args)?;
+        self.plain_call(&QualifiedName::of(name)?, args)
+    }
+
+    /// Binds what follows CALL. The arguments include those for OUT parameters.
+    pub fn procedure_call(&mut self, written: &ast::Function) -> Result<Call> {
+        let name = QualifiedName::of(&written.name)?;
+        let args = self.in_clause(Clause::CallArgument, |binder| binder.call_arguments(arguments::written(written)))?;
+        let mut args = Arguments { is_call: true, ..args };
+        if self.meaning(&name, &args).is_err() {
+            self.add_out_arguments(&name, &mut args);
+        }
+        match self.meaning(&name, &args) {
+            Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => Ok(self.apply(candidate, args)?.0),
+            Ok(_) => {
+                let error = name.at.error("42809", format!("{} is not a procedure", self.shown_call(&name, &args)));
+                Err(error.with_hint("To call a function, use SELECT."))
+            }
+            Err(mismatch) => name.check_schema(self.catalog).and(Err(self.no_function(&name, &args, mismatch))),
+        }
+    }
+
+    /// Adds NULLs to a CALL that leaves out all OUT arguments, which PostgreSQL would refuse.
+    fn add_out_arguments(&self, name: &QualifiedName, args: &mut Arguments) {
+        let inputs = Arguments { is_call: false, ..args.clone() };
+        let Ok(Meaning::Function(Candidate { function: Function::User(def), .. })) = self.meaning(name, &inputs) else { return };
+        for (place, parameter) in def.arguments.iter().enumerate().filter(|(_, parameter)| parameter.mode == ArgumentMode::Out) {
+            let is_named = place > args.values.len() - args.names.len();
+            args.values.insert(if is_named { args.values.len() } else { place }, Expr::null(Type::UNKNOWN));
+            args.names.extend(is_named.then(|| parameter.name.clone().unwrap_or_default()));
+        }
+    }
+
+    /// `(value).name`: a field, or else the call `name(value)`; `None` if there is neither.
+    pub fn field_or_call(&mut self, value: &Expr, name: &str, at: Position) -> Result<Option<Expr>> {
+        if self.has_field(value.ty, name) {
+            return self.field(value.clone(), name, at).map(Some);
+        }
+        let (name, args) = (QualifiedName { schema: None, name: name.into(), at }, Arguments::from(vec![value.clone()]));
+        if self.meaning(&name, &args).is_err() { Ok(None) } else { self.plain_call(&name, args).map(Some) }
+    }
+
+    fn resolve_call(&mut self, name: &QualifiedName, mut args: Arguments) -> Result<Resolved> {
+        name.check_schema(self.catalog)?;
+        let mut meaning = self.meaning(name, &args);
+        // Earlier releases stored calls of users' functions without the word VARIADIC, and with a `text` for a `uuid`.
+        if meaning.is_err()
+            && let Some(def) = name.function_id().and_then(|id| self.catalog.functions.get(id))
+        {
+            for (value, parameter) in args.values.iter_mut().zip(def.given()) {
+                *value = self.cast(value.take(), Type::of_function(parameter.ty))?;
+            }
+            args.is_variadic = true;
+            meaning = self.meaning(name, &args);
+        } else if meaning.is_err()
+            && let Some(values) = self.lenient_arguments(&name.name, &args.values)
+        {
+            args.values = values;
+            meaning = self.meaning(name, &args);
+        }
+        match meaning {
+            Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
+                let error = name.at.error("42809", format!("{} is a procedure", self.shown_call(name, &args)));
+                Err(error.with_hint("To call a procedure, use CALL."))
+            }
+            Ok(Meaning::Function(candidate)) => {
+                let kind = match &candidate.function {
+                    Function::Builtin(signature) => signature.kind,
+                    Function::User(def) if matches!(def.kind, quire_types::FunctionKind::Aggregate(_)) => FunctionKind::Aggregate,
+                    _ => FunctionKind::Scalar,
+                };
+                let (call, ty) = self.apply(candidate, args)?;
+                Ok(Resolved::Call(call, ty, kind))
+            }
+            Ok(Meaning::Cast(ty)) => {
+                self.note_named_type(ty)?;
+                self.cast(args.values.remove(0), ty).map(Resolved::Value)
+            }
+            Ok(Meaning::Field) => self.field(args.values.remove(0), &name.name, name.at).map(Resolved::Value),
+            Err(Mismatch::None) if let Some(foreign) = self.foreign_call(name, &args)? => Ok(foreign),
+            Err(mismatch) => Err(self.no_function(name, &args, mismatch)),
+        }
+    }
+
+    fn meaning(&self, name: &QualifiedName, args: &Arguments) -> std::result::Result<Meaning, Mismatch> {
+        match self.meaning_among(name, args, Among::Defined) {
+            Err(Mismatch::None) => self.meaning_among(name, args, Among::All),
+            decided => decided,
+        }
+    }
+
+    fn meaning_among(&self, name: &QualifiedName, args: &Arguments, among: Among) -> std::result::Result<Meaning, Mismatch> {
+        let (mut candidates, given) = (self.candidates(name, args, among), args.types());
+        let only = args.values.first().filter(|_| given.len() == 1 && args.names.is_empty());
+        let is_exact = |candidate: &Candidate| candidate.taken.iter().zip(&given).all(|(taken, given)| taken.is(*given));
+        let best = match candidates.iter().position(is_exact) {
+            Some(exact) => Ok(exact),
+            None if let Some(ty) = only.and_then(|value| self.type_called(name, value)) => return Ok(Meaning::Cast(ty)),
+            None => self.best_candidate(&given, &candidates.iter().map(|candidate| &candidate.taken[..]).collect::<Vec<_>>()),
+        };
+        match best {
+            Ok(place) if candidates[place].is_ambiguous => Err(Mismatch::Ambiguous),
+            Ok(place) => Ok(Meaning::Function(candidates.swap_remove(place))),
+            Err(Mismatch::None) if name.schema.is_none() && only.is_some_and(|row| self.has_field(row.ty, &name.name)) => {
+                Ok(Meaning::Field)
+            }
+            Err(mismatch) => Err(mismatch),
+        }
+    }
+
+    /// The type of this name, if a value becomes one without a function.
+    fn type_called(&self, name: &QualifiedName, value: &Expr) -> Option<Type> {
+        let ty = Type::find(self.catalog, self.env.search_path(), name.schema.as_deref(), &name.name)?;
+        let is_cast = match conversion(self.catalog, value.ty, ty, CastContext::Explicit) {
+            Some(Conversion::Relabel) => true,
+            // Otherwise `t.name` would be the text of the whole row in each table without such a column.
+            Some(Conversion::Text) => !value.ty.is_row(self.catalog),
+            _ => value.ty == Type::UNKNOWN && value.as_constant().is_some(),
+        };
+        (is_cast && !ty.is_row(self.catalog)).then_some(ty)
+    }
+
+    /// Calls a function of the query engine whose name PostgreSQL does not have.
+    fn foreign_call(&mut self, name: &QualifiedName, args: &Arguments) -> Result<Option<Resolved>> {
+        let is_known = !self.options.is_stored && !builtins::functions_named(&name.name).is_empty();
+        if is_known || !name.may_be_builtin() || !args.names.is_empty() || args.is_variadic {
+            return Ok(None);
+        }
+        let mut values = args.values.clone();
+        for value in values.iter_mut().filter(|value| value.as_constant() != Some(&Constant::Null)) {
+            *value = self.resolve_unknown(self.as_base(value.take()))?;
+        }
+        let Some(mut found) = self.env.foreign_function(&name.name, &values) else { return Ok(None) };
+        if let Some(fields) = constructed_struct(&name.name, &values) {
+            found.result = self.record_type(fields);
+        }
+        Ok(Some(Resolved::Call(Call::new(Function::Foreign(name.name.clone(), found.volatility), values), found.result, found.kind)))
+    }
+
+    /// The value of a call that is neither an aggregate nor a window function.
+    fn scalar_call(&mut self, call: Call, ty: Type, at: Position) -> Result<Expr> {
+        if self.clause() == Clause::FromFunction
+            && let Some(at) = call.args.iter().find_map(|argument| self.set_call_in(argument))
+        {
+            return Err(at.error("0A000", "set-returning functions must appear at top level of FROM"));
+        }
+        if call.function.returns_set() {
+            self.note_set_call(at)?;
+        } else if self.options.expands
+            && matches!(call.function, Function::User(_))
+            && self.clause() != Clause::FromFunction
+            && let Some(body) = self.inline(&call, ty)?
+        {
+            return Ok(body.at(at));
+        }
+        Ok(Expr { kind: ExprKind::Call(Box::new(call)), ty, at })
+    }
+
+    fn depend_on_extension(&mut self, function: &Signature) {
+        if let Some(extension) = function.extension {
+            self.depend(Dependency::Extension(extension));
+        }
+    }
+
+    /// `f(integer, b => text)`
+    fn shown_call(&self, name: &QualifiedName, args: &Arguments) -> String {
+        let mut types: Vec<String> = args.values.iter().map(|value| self.shown(value.ty)).collect();
+        types.iter_mut().rev().zip(args.names.iter().rev()).for_each(|(ty, name)| *ty = format!("{name} => {ty}"));
+        format!("{name}({})", types.join(", "))
+    }
+
+    fn no_function(&self, name: &QualifiedName, args: &Arguments, mismatch: Mismatch) -> SqlError {
+        let kind = if args.is_call { "procedure" } else { "function" };
+        let (code, problem, hint) = match mismatch {
+            Mismatch::None => ("42883", "does not exist", format!("No {kind} matches the given name and argument types.")),
+            Mismatch::Ambiguous => ("42725", "is not unique", format!("Could not choose a best candidate {kind}.")),
+        };
+        let error = name.at.error(code, format!("{kind} {} {problem}", self.shown_call(name, args)));
+        error.with_hint(hint + " You might need to add explicit type casts.")
+    }
+}

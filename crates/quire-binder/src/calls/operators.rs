@@ -1,0 +1,146 @@
+//! The operator that a symbol means for the types of its operands.
+
+use super::selection::Mismatch;
+use crate::builtins::{self, Operator};
+use crate::tree::CastContext::Implicit;
+use crate::tree::{Constant, Expr, ExprKind, Position, Quantifier};
+use crate::{Binder, Result, SqlError, Type};
+
+impl Binder<'_> {
+    /// Applies a prefix operator to one operand, or an infix operator to two. `at` is the position of the symbol.
+    pub fn operator(&mut self, name: &str, mut operands: Vec<Expr>, at: Position) -> Result<Expr> {
+        let (operator, ty) = self.resolve_operator(name, &mut operands, at)?;
+        let at = if let [left, _] = &operands[..] { left.at } else { at };
+        Ok(Expr { kind: ExprKind::Operator(operator, operands), ty, at })
+    }
+
+    /// Chooses an operator and converts the operands. Also returns the type of the result.
+    pub(crate) fn resolve_operator(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Result<(&'static Operator, Type)> {
+        if let [left, right] = operands {
+            self.align_containers(name, left, right)?;
+        }
+        let given: Vec<Type> = operands.iter().map(|operand| operand.ty).collect();
+        let operator = self.find_operator(name, &given, at).or_else(|error| self.stored_operator(name, operands, at).ok_or(error))?;
+        let substitution = self.convert_arguments(operands, &operator.operands)?;
+        if let ([left, right], Type::ANYARRAY | Type::RECORD) = (&*operands, operator.operands[0]) {
+            self.require_similar_rows(left.ty, right.ty)?;
+            self.require_comparison(if matches!(name, "<" | "<=" | ">" | ">=") { "<" } else { "=" }, left.ty)?;
+        }
+        Ok((operator, self.substitute(&substitution, operator.result)?))
+    }
+
+    /// `value op ANY (array)` and `value op ALL (array)`
+    pub(crate) fn quantified(&mut self, name: &str, quantifier: Quantifier, value: Expr, array: Expr, at: Position) -> Result<Expr> {
+        let refusal = |what: &str| at.error("42809", format!("op ANY/ALL (array) requires {what}"));
+        let element = match array.ty {
+            Type::UNKNOWN => Type::UNKNOWN,
+            ty => ty.element(self.catalog).ok_or_else(|| refusal("array on right side"))?,
+        };
+        let mut pair = [value, Expr::null(element)];
+        let found = self.find_operator(name, &[pair[0].ty, element], at);
+        let operator = found.or_else(|error| self.stored_operator(name, &mut pair, at).ok_or(error))?;
+        let (given, [value, _]) = ([pair[0].ty, pair[1].ty], pair);
+        let actual = |declared| self.actual_type(declared, &given, &operator.operands);
+        let (left, right) = (actual(operator.operands[0])?, actual(operator.operands[1])?);
+        if operator.result != Type::BOOL {
+            return Err(refusal("operator to yield boolean"));
+        }
+        let right = self.array_type(right).map_err(|error| at.locate(error))?;
+        let pair = [self.convert(value, left, Implicit)?, self.convert(array, right, Implicit)?];
+        Ok(Expr { at: pair[0].at, ty: Type::BOOL, kind: ExprKind::Quantified(operator, quantifier, Box::new(pair)) })
+    }
+
+    /// The operator that a stored definition means although none takes its operands, which are converted for it.
+    fn stored_operator(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Option<&'static Operator> {
+        let ExprKind::Operator(operator, mut converted) = self.lenient_operator(name, operands, at)?.kind else { return None };
+        operands.swap_with_slice(&mut converted);
+        Some(operator)
+    }
+
+    fn find_operator(&mut self, name: &str, given: &[Type], at: Position) -> Result<&'static Operator> {
+        let exact = match *given {
+            [Type::UNKNOWN, known] | [known, Type::UNKNOWN] => builtins::operator(name, &[known.base(self.catalog); 2]),
+            _ => builtins::operator(name, given),
+        };
+        let operator = exact.map_or_else(|| self.best_operator(name, given), Ok);
+        let operator = operator.map_err(|mismatch| at.locate(self.no_operator(name, given, mismatch)))?;
+        self.depend_on_extension(operator.function);
+        Ok(operator)
+    }
+
+    fn best_operator(&self, name: &str, given: &[Type]) -> std::result::Result<&'static Operator, Mismatch> {
+        let may_apply = |operator: &&Operator| operator.operands.len() == given.len() && !self.lacks_types(operator.function, given);
+        let candidates: Vec<&'static Operator> = builtins::operators_named(name).iter().filter(may_apply).collect();
+        let taken: Vec<&[Type]> = candidates.iter().map(|operator| &operator.operands[..]).collect();
+        Ok(candidates[self.best_candidate(given, &taken)?])
+    }
+
+    fn no_operator(&self, name: &str, given: &[Type], mismatch: Mismatch) -> SqlError {
+        let mut words: Vec<String> = given.iter().map(|ty| self.shown(*ty)).collect();
+        words.insert(given.len().saturating_sub(1), name.into());
+        let missing = || SqlError::new("42883", format!("operator does not exist: {}", words.join(" ")));
+        match (mismatch, given) {
+            (Mismatch::Ambiguous, _) => SqlError::new("42725", format!("operator is not unique: {}", words.join(" ")))
+                .with_hint("Could not choose a best candidate operator. You might need to add explicit type casts."),
+            (_, [_]) => {
+                missing().with_hint("No operator matches the given name and argument type. You might need to add an explicit type cast.")
+            }
+            _ => missing().with_hint("No operator matches the given name and argument types. You might need to add explicit type casts."),
+        }
+    }
+
+    /// Gives one type to arrays of different number types, and to a composite value and a row constructor or a NULL. PostgreSQL refuses
+    /// to compare the former, and needs casts within the constructor.
+    fn align_containers(&mut self, name: &str, left: &mut Expr, right: &mut Expr) -> Result<()> {
+        if left.ty.is(right.ty) || !matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "@>" | "<@" | "&&") {
+            return Ok(());
+        }
+        let has_numbers = |value: &Expr| value.ty.element(self.catalog).is_some_and(Type::is_number);
+        let adapts_to = |value: &Expr, ty: Type| match &value.kind {
+            ExprKind::Constant(Constant::Null) => value.ty == Type::UNKNOWN && ty.is_row(self.catalog),
+            ExprKind::Row(fields) if value.ty.is(Type::RECORD) => {
+                self.fields(ty).is_some_and(|attributes| attributes.len() == fields.len())
+            }
+            _ => false,
+        };
+        if has_numbers(left) && has_numbers(right) {
+            let Some(common) = self.find_common_type(&[left.ty, right.ty]) else { return Ok(()) };
+            *left = self.convert(left.take(), common, Implicit)?;
+            *right = self.convert(right.take(), common, Implicit)?;
+        } else if adapts_to(left, right.ty) {
+            *left = self.row_like(left.take(), right.ty)?;
+        } else if adapts_to(right, left.ty) {
+            *right = self.row_like(right.take(), left.ty)?;
+        }
+        Ok(())
+    }
+
+    /// Converts the fields of a row constructor to those of a row type where that loses nothing.
+    fn row_like(&mut self, row: Expr, ty: Type) -> Result<Expr> {
+        let ExprKind::Row(mut fields) = row.kind else { return self.convert(row, ty.base(self.catalog), Implicit) };
+        for ((_, field), (_, ty)) in fields.iter_mut().zip(self.fields(ty).unwrap_or_default()) {
+            let ty = ty.base(self.catalog).plain();
+            if self.can_coerce(field.ty, ty, Implicit) {
+                *field = self.convert(field.take(), ty, Implicit)?;
+            }
+        }
+        Ok(self.row(fields).at(row.at))
+    }
+
+    fn require_similar_rows(&self, left: Type, right: Type) -> Result<()> {
+        let Some((left, right)) = self.fields(left).zip(self.fields(right)) else { return Ok(()) };
+        for (place, ((_, left), (_, right))) in left.iter().zip(&right).enumerate() {
+            if !left.base(self.catalog).is(right.base(self.catalog)) {
+                let types = format!("{} and {}", self.shown(*left), self.shown(*right));
+                return Err(SqlError::new(
+                    "42804",
+                    format!("cannot compare dissimilar column types {types} at record column {}", place + 1),
+                ));
+            }
+        }
+        match left.len() == right.len() {
+            true => Ok(()),
+            false => Err(SqlError::new("42804", "cannot compare record types with different numbers of columns")),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! What `anyelement`, `anycompatible` and their relatives stand for in one call.
+
+use crate::{Binder, Result, SqlError, Type};
+
+/// How a polymorphic type is made of its family's element type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Element,
+    NonArray,
+    Enum,
+    Array,
+    Range,
+    Multirange,
+}
+
+/// The family of `anyelement`, whose arguments must agree exactly.
+const SIMPLE: usize = 0;
+/// The family of `anycompatible`, whose arguments are converted to a common type.
+const COMPATIBLE: usize = 1;
+
+/// What the arguments of a call say about each of the two families.
+#[derive(Default)]
+pub(crate) struct Substitution([Family; 2]);
+
+#[derive(Default)]
+struct Family {
+    element: Option<Type>,
+    /// The array that was given for `anyarray`, which may be a vector of the system catalogs.
+    array: Option<Type>,
+    range: Option<[Type; 3]>,
+}
+
+impl Type {
+    pub fn is_polymorphic(self) -> bool {
+        self.family_and_shape().is_some()
+    }
+
+    fn family_and_shape(self) -> Option<(usize, Shape)> {
+        Some(match self {
+            Type::ANYELEMENT => (SIMPLE, Shape::Element),
+            Type::ANYNONARRAY => (SIMPLE, Shape::NonArray),
+            Type::ANYENUM => (SIMPLE, Shape::Enum),
+            Type::ANYARRAY => (SIMPLE, Shape::Array),
+            Type::ANYRANGE => (SIMPLE, Shape::Range),
+            Type::ANYMULTIRANGE => (SIMPLE, Shape::Multirange),
+            Type::ANYCOMPATIBLE => (COMPATIBLE, Shape::Element),
+            Type::ANYCOMPATIBLENONARRAY => (COMPATIBLE, Shape::NonArray),
+            Type::ANYCOMPATIBLEARRAY => (COMPATIBLE, Shape::Array),
+            Type::ANYCOMPATIBLERANGE => (COMPATIBLE, Shape::Range),
+            Type::ANYCOMPATIBLEMULTIRANGE => (COMPATIBLE, Shape::Multirange),
+            _ => return None,
+        })
+    }
+}
+
+impl Binder<'_> {
+    /// `None` if the given types contradict each other or the declared ones.
+    pub(crate) fn substitution(&self, given: &[Type], declared: &[Type]) -> Option<Substitution> {
+        if !declared.iter().any(|ty| ty.is_polymorphic()) {
+            return Some(Substitution::default());
+        }
+        Some(Substitution([self.family(SIMPLE, given, declared)?, self.family(COMPATIBLE, given, declared)?]))
+    }
+
+    fn family(&self, which: usize, given: &[Type], declared: &[Type]) -> Option<Family> {
+        let members = given.iter().zip(declared).filter_map(|(given, declared)| {
+            declared.family_and_shape().filter(|(family, _)| *family == which).map(|(_, shape)| (*given, shape))
+        });
+        let (mut family, mut elements) = (Family::default(), vec![]);
+        for (given, shape) in members.clone().filter(|(given, _)| *given != Type::UNKNOWN) {
+            let base = given.base(self.catalog);
+            elements.push(match shape {
+                Shape::Element | Shape::NonArray | Shape::Enum => given,
+                Shape::Array if which == SIMPLE && !family.array.get_or_insert(base).is(base) => return None,
+                Shape::Array => base.element(self.catalog)?,
+                Shape::Range | Shape::Multirange => {
+                    let [bounds, range, multirange] = *family.range.get_or_insert(base.range(self.catalog)?);
+                    base.is(if shape == Shape::Range { range } else { multirange }).then_some(bounds)?
+                }
+            });
+        }
+        family.element = match elements.first() {
+            Some(first) if elements.iter().all(|other| other.is(*first)) => Some(*first),
+            Some(_) if which == SIMPLE => return None,
+            None if which == SIMPLE => None,
+            _ => Some(self.find_common_type(&elements).filter(|common| family.range.is_none_or(|[bounds, ..]| bounds == *common))?),
+        };
+        let fits = |(_, shape): (Type, Shape)| match shape {
+            Shape::NonArray => family.element.is_none_or(|ty| ty.element(self.catalog).is_none()),
+            Shape::Enum => family.element.is_some_and(|ty| ty.is_enum(self.catalog)),
+            _ => true,
+        };
+        members.into_iter().all(fits).then_some(family)
+    }
+
+    /// The type that a declared type has in a call.
+    pub(crate) fn substitute(&self, substitution: &Substitution, declared: Type) -> Result<Type> {
+        let Some((which, shape)) = declared.family_and_shape() else { return Ok(declared) };
+        let family = &substitution.0[which];
+        let undetermined =
+            |name: &str| SqlError::new("42804", format!("could not determine polymorphic type {name}because input has type unknown"));
+        let element = family.element.ok_or_else(|| undetermined(""))?;
+        let range = || family.range.ok_or_else(|| undetermined(&format!("{} ", self.shown(declared))));
+        let ty = match shape {
+            Shape::Element | Shape::NonArray | Shape::Enum => element,
+            Shape::Array => family.array.map_or_else(|| self.array_type(element), Ok)?,
+            Shape::Range => range()?[1],
+            Shape::Multirange => range()?[2],
+        };
+        // Anonymous rows keep their fields through a call.
+        Ok(if matches!(ty.plain(), Type::RECORD | Type::RECORD_ARRAY) { ty } else { ty.plain() })
+    }
+
+    /// The type that `declared` has in a call that gives these types for these parameters.
+    pub fn actual_type(&self, declared: Type, given: &[Type], parameters: &[Type]) -> Result<Type> {
+        self.substitute(&self.substitution(given, parameters).unwrap_or_default(), declared)
+    }
+
+    pub(crate) fn array_type(&self, element: Type) -> Result<Type> {
+        let missing = || SqlError::new("42704", format!("could not find array type for data type {}", self.shown(element)));
+        element.array(self.catalog).ok_or_else(missing)
+    }
+}

@@ -1,0 +1,281 @@
+//! Prints bound trees as SQL: for users as PostgreSQL 15 does, and for the catalog as [`crate::stored`] reads it.
+
+mod calls;
+mod change;
+mod expr;
+mod from;
+mod legacy;
+mod query;
+
+use std::collections::{HashMap, HashSet};
+
+pub use calls::looks_like_call;
+use quire_error::quoted;
+use quire_types::{Catalog, FunctionBody, FunctionDef, SchemaId, SqlType, ViewRead};
+
+use crate::stored::{RETURNED, Site, joined};
+use crate::tree::{Aggregate, Body, Column, Expr, Id, Query, Relation, Statement, Window};
+use crate::{Environment, Result, SqlError, Type};
+
+/// Stands for a line break that removes the blanks before it. No SQL text has this character.
+const BREAK: char = '\0';
+/// Blanks by which a query is indented.
+const STEP: i32 = 8;
+/// Indentation grows more slowly from this column on, and wraps around, so that deep trees do not give quadratic text.
+const INDENT_MAX: i32 = 40;
+
+/// For whom a text is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Style {
+    /// For users, with all parentheses.
+    Plain,
+    /// For users, with few parentheses.
+    Pretty,
+    /// For the catalog: one line, objects by their ids, and no implicit casts.
+    Stored,
+    /// For the catalog, in the spellings of releases without a binder.
+    Legacy,
+}
+
+/// What the id of a column stands for.
+#[derive(Clone)]
+enum Referent<'a> {
+    /// The printed names of the relation and of the column.
+    Column(String, String),
+    /// The whole row of the relation with this printed name.
+    Row(String),
+    /// A text that is the same everywhere.
+    Text(String),
+    Value(&'a Expr),
+    Aggregate(&'a Aggregate, Option<&'a Window>),
+}
+
+/// Prints one tree.
+pub struct Printer<'a> {
+    env: &'a dyn Environment,
+    catalog: &'a Catalog,
+    style: Style,
+    /// The text has no line breaks.
+    is_flat: bool,
+    /// Lists of targets and relations are broken at this column; never if it is negative.
+    wrap: i64,
+    indent: i32,
+    /// Columns are printed with their relations.
+    qualifies: bool,
+    referents: HashMap<Id, Referent<'a>>,
+    /// The unique names of each relation and of its columns.
+    relations: HashMap<Id, (String, Vec<String>)>,
+    /// The relations' names in the queries under way.
+    taken: HashSet<String>,
+    /// The WITH queries in sight, each with the names of its columns.
+    ctes: Vec<(Id, &'a str, Vec<String>)>,
+    /// The computed columns of USING that the current SELECT can call by their names.
+    merged: Vec<&'a (String, Expr)>,
+    function: Option<&'a FunctionDef>,
+    /// The names that relations had in the text from which the tree was bound.
+    former: &'a [ViewRead],
+    /// The relations that the printed text names.
+    reads: Vec<ViewRead>,
+    error: Option<SqlError>,
+}
+
+/// The catalog's text of a view with these column names, and the relations that it reads.
+pub fn stored_view(env: &dyn Environment, query: &Query, names: &[String], former: &[ViewRead]) -> Result<(String, Vec<ViewRead>)> {
+    stored(env, &|printer| {
+        printer.former = former;
+        let text = format!("SELECT * FROM ({}) AS _view", printer.query(query, names, true));
+        if names.is_empty() { text } else { format!("{text} ({})", printer.names(names)) }
+    })
+}
+
+/// The catalog's form of a function's body. Every release resolves a body when it is called, so one spelling serves.
+pub fn stored_body(env: &dyn Environment, statements: &[Statement]) -> Result<FunctionBody> {
+    let mut printer = Printer::new(env, Style::Stored);
+    let text = printer.list(statements, "; ", |printer, statement| printer.statement(statement, true));
+    Ok(FunctionBody::Parsed { sql: printer.finish(&text)?, reads: printer.reads })
+}
+
+pub(crate) fn stored<'a>(env: &'a dyn Environment, print: &dyn Fn(&mut Printer<'a>) -> String) -> Result<(String, Vec<ViewRead>)> {
+    let [mut current, mut legacy] = [Style::Stored, Style::Legacy].map(|style| Printer::new(env, style));
+    let (first, second) = (print(&mut current), print(&mut legacy));
+    Ok((joined(current.finish(&first)?, &legacy.finish(&second)?), current.reads))
+}
+
+impl<'a> Printer<'a> {
+    /// A printer of text for users.
+    pub fn shown(env: &'a dyn Environment) -> Printer<'a> {
+        Printer::new(env, Style::Plain)
+    }
+
+    /// Leaves out the parentheses that are not needed.
+    pub fn pretty(self, pretty: bool) -> Self {
+        Printer { style: if pretty { Style::Pretty } else { Style::Plain }, ..self }
+    }
+
+    /// Prints these columns by their bare names.
+    pub fn columns(mut self, columns: &[Column]) -> Self {
+        self.referents.extend(columns.iter().map(|column| (column.id, Referent::Text(quoted(&column.name)))));
+        self
+    }
+
+    /// `pg_get_expr`
+    pub fn expression(mut self, expr: &'a Expr) -> Result<String> {
+        let text = self.hidden(expr);
+        self.finish(&text)
+    }
+
+    /// `pg_get_viewdef` of a view with these column names and reads.
+    pub fn view(mut self, query: &'a Query, names: &[String], reads: &'a [ViewRead], wrap: i64) -> Result<String> {
+        (self.former, self.wrap) = (reads, wrap);
+        let text = self.query(query, names, true) + ";";
+        self.finish(&text)
+    }
+
+    /// `pg_get_function_sqlbody`
+    pub fn body(mut self, function: &'a FunctionDef, statements: &'a [Statement]) -> Result<String> {
+        (self.function, self.indent) = (Some(function), 1);
+        if let FunctionBody::Parsed { reads, .. } = &function.body {
+            self.former = reads;
+        }
+        if let [Statement::Query(query)] = statements
+            && let (Body::Select(select), [column]) = (&query.body, query.columns.as_slice())
+            && column.name == RETURNED
+        {
+            self.is_flat = true;
+            self.declare_computed(select);
+            let text = format!("RETURN {}", self.explicit(&select.targets[0]));
+            return self.finish(&text);
+        }
+        let text = self.list(statements, "", |printer, statement| printer.statement(statement, false) + ";\n");
+        self.finish(&format!("BEGIN ATOMIC\n{text}END"))
+    }
+
+    /// Makes the relations of a definition's expression known.
+    pub(crate) fn at(&mut self, site: Site<'a>, relations: &'a [Relation]) {
+        relations.iter().for_each(|relation| self.declare_relation(relation, &[]));
+        match site {
+            Site::Policy(_, reads) => self.former = reads,
+            Site::Trigger(_) => self.qualifies = true,
+            Site::Domain(_) => self.referents.extend([(relations[0].columns[0].id, Referent::Text("VALUE".into()))]),
+            Site::Default(..) | Site::Generated(..) | Site::Table(..) => {}
+        }
+    }
+
+    fn new(env: &'a dyn Environment, style: Style) -> Printer<'a> {
+        Printer {
+            env,
+            catalog: env.catalog(),
+            style,
+            is_flat: style != Style::Plain,
+            wrap: 0,
+            indent: 0,
+            qualifies: false,
+            referents: HashMap::new(),
+            relations: HashMap::new(),
+            taken: HashSet::new(),
+            ctes: vec![],
+            merged: vec![],
+            function: None,
+            former: &[],
+            reads: vec![],
+            error: None,
+        }
+    }
+
+    /// Lays out the breaks of a text, unless printing has failed.
+    fn finish(&mut self, text: &str) -> Result<String> {
+        let mut lines = text.split(BREAK);
+        let mut out = lines.next().unwrap_or_default().to_string();
+        for line in lines {
+            out.truncate(out.trim_end_matches(' ').len());
+            match self.is_flat {
+                false => out.push('\n'),
+                true if out.is_empty() || out.ends_with('(') || line.starts_with(')') => {}
+                true => out.push(' '),
+            }
+            out.push_str(if self.is_flat { line.trim_start_matches(' ') } else { line });
+        }
+        self.error.take().map_or(Ok(out), Err)
+    }
+
+    /// Notes an error for [`Self::finish`].
+    fn fail(&mut self, error: SqlError) -> String {
+        self.error.get_or_insert(error);
+        String::new()
+    }
+
+    fn is_stored(&self) -> bool {
+        matches!(self.style, Style::Stored | Style::Legacy)
+    }
+
+    /// A new line, indented by `offset` more than the current level.
+    fn line(&self, offset: i32, extra: i32) -> String {
+        let level = (self.indent + offset).max(0);
+        let blanks = if level < INDENT_MAX { level } else { (level - INDENT_MAX) / (STEP / 2) % INDENT_MAX };
+        format!("{BREAK}{}", " ".repeat((blanks + extra) as usize))
+    }
+
+    /// A new line that begins a clause.
+    fn keyword(&self, word: &str, extra: i32) -> String {
+        format!("{} {word} ", self.line(-STEP, extra))
+    }
+
+    fn list<T>(&mut self, items: impl IntoIterator<Item = T>, separator: &str, mut print: impl FnMut(&mut Self, T) -> String) -> String {
+        items.into_iter().map(|item| print(self, item)).collect::<Vec<_>>().join(separator)
+    }
+
+    /// Adds the parentheses that only the plain style has.
+    fn enclosed(&self, text: String) -> String {
+        if self.style == Style::Plain { format!("({text})") } else { text }
+    }
+
+    /// A stored name always has quotes, since sqlparser has more keywords than PostgreSQL.
+    fn name(&self, name: &str) -> String {
+        if self.is_stored() { format!("\"{}\"", name.replace('"', "\"\"")) } else { quoted(name) }
+    }
+
+    fn names(&self, names: &[String]) -> String {
+        names.iter().map(|name| self.name(name)).collect::<Vec<_>>().join(", ")
+    }
+
+    fn schema_name(&self, schema: SchemaId) -> &'a str {
+        self.catalog.schemas.get(&schema).map_or("pg_catalog", |schema| &schema.name)
+    }
+
+    fn searched_schemas(&self) -> Vec<SchemaId> {
+        crate::names::schemas(self.catalog, self.env.search_path(), None)
+    }
+
+    /// The schema of an extension, if a user has to name it.
+    fn hidden_schema(&self, extension: Option<&str>) -> Option<String> {
+        let schema = self.catalog.extension(extension?).filter(|_| !self.is_stored())?;
+        let name = self.schema_name(schema);
+        (name != "pg_catalog" && !self.searched_schemas().contains(&schema)).then(|| quoted(name))
+    }
+
+    fn type_name(&self, ty: Type) -> String {
+        if !self.is_stored() {
+            return ty.full_name(self.catalog, self.env.search_path());
+        }
+        match (ty.definition(self.catalog), ty.element(self.catalog), ty.sql_type(self.catalog)) {
+            _ if ty.extension().is_some() => ty.name(self.catalog),
+            _ if ty.is_builtin() => ty.full_name(self.catalog, &[]),
+            (Some(def), ..) => self.name(&def.lasting_name()),
+            (_, Some(element), _) => self.type_name(element) + "[]",
+            (_, _, held) => self.name(&held.unwrap_or(SqlType::Text).name()),
+        }
+    }
+
+    /// sqlparser prints two quotes in a row, and a quote behind a backslash, rightly only in an `E` string.
+    fn literal(&self, text: &str) -> String {
+        match self.is_stored() && (text.contains("''") || text.contains("\\'")) {
+            true => format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "\\'")),
+            false => format!("'{}'", text.replace('\'', "''")),
+        }
+    }
+}
+
+/// The text if the condition holds.
+fn when(condition: bool, text: &str) -> &str {
+    if condition { text } else { "" }
+}

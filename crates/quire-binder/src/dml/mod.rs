@@ -1,0 +1,195 @@
+//! INSERT, UPDATE, DELETE and MERGE.
+//!
+//! A change is first bound as it was written. Expansion, which PostgreSQL calls rewriting, then replaces updatable views, fills in
+//! defaults, finds the arbiter of ON CONFLICT and adds the policies.
+
+mod arbiter;
+mod assignments;
+mod defaults;
+mod insert;
+mod merge;
+mod rights;
+pub mod updatable;
+
+use std::sync::Arc;
+
+use quire_types::TableDef;
+use sqlparser::ast;
+
+pub use self::arbiter::BoundIndex;
+use crate::names::position;
+use crate::tree::walk::Node;
+use crate::tree::{Action, Change, Expr, HiddenColumn, Id, Relation, Returning, Source};
+use crate::{Binder, Clause, Result, SqlError, Type, marks};
+
+impl Binder<'_> {
+    /// Binds a change in the current level, which has no relations yet.
+    pub(crate) fn change(&mut self, statement: &ast::Statement, with: Option<&ast::With>) -> Result<Change> {
+        if matches!(statement, ast::Statement::Merge(_)) && with.is_some_and(|with| with.recursive) {
+            return Err(SqlError::syntax("WITH RECURSIVE is not supported for MERGE statement"));
+        }
+        let with = self.with_clause(with)?;
+        let mut change = match statement {
+            ast::Statement::Insert(insert) => self.insert_statement(insert)?,
+            ast::Statement::Update(update) => self.update_statement(update)?,
+            ast::Statement::Delete(delete) => self.delete_statement(delete)?,
+            ast::Statement::Merge(merge) => self.merge_statement(merge)?,
+            _ => return Err(SqlError::internal("the statement changes no rows")),
+        };
+        self.require_to_change(&mut change, None);
+        if self.options.expands {
+            self.expand_change(&mut change)?;
+        }
+        Ok(Change { with, next_id: self.new_id(), ..change })
+    }
+
+    fn expand_change(&mut self, change: &mut Change) -> Result<()> {
+        let is_read = self.is_read(&change.target);
+        let role = self.expand_target(change, is_read)?;
+        self.expand_defaults(change)?;
+        let has_arbiter = self.find_arbiter(change, role)?;
+        self.add_change_policies(change, role, is_read || has_arbiter)?;
+        check_returned_columns(change)
+    }
+
+    fn update_statement(&mut self, update: &ast::Update) -> Result<Change> {
+        let target = self.changed_factor(&update.table.relation)?;
+        let from = match &update.from {
+            Some(ast::UpdateTableFromKind::AfterSet(tables) | ast::UpdateTableFromKind::BeforeSet(tables)) => self.sources(tables)?,
+            None => vec![],
+        };
+        let filter = update.selection.as_ref().map(|filter| self.change_filter(filter, &target)).transpose()?;
+        let returning = self.returning(update.returning.as_deref())?;
+        let action = Action::Update(self.assignments(&target, &update.assignments)?);
+        Ok(Change { from, filter, returning, ..Change::new(target, action) })
+    }
+
+    fn delete_statement(&mut self, delete: &ast::Delete) -> Result<Change> {
+        let (ast::FromTable::WithFromKeyword(tables) | ast::FromTable::WithoutKeyword(tables)) = &delete.from;
+        let [table] = tables.as_slice() else { return Err(SqlError::syntax("DELETE is from one table")) };
+        let target = self.changed_factor(&table.relation)?;
+        let from = self.sources(delete.using.as_deref().unwrap_or_default())?;
+        let filter = delete.selection.as_ref().map(|filter| self.change_filter(filter, &target)).transpose()?;
+        let returning = self.returning(delete.returning.as_deref())?;
+        Ok(Change { from, filter, returning, ..Change::new(target, Action::Delete) })
+    }
+
+    fn changed_factor(&mut self, factor: &ast::TableFactor) -> Result<Relation> {
+        let ast::TableFactor::Table { name, alias, with_ordinality: only, .. } = factor else {
+            return Err(SqlError::syntax("a table's name is expected"));
+        };
+        self.changed_relation(name, alias.as_ref().map(|alias| &alias.name), *only)
+    }
+
+    /// Puts the table or view that a statement changes in scope.
+    fn changed_relation(&mut self, name: &ast::ObjectName, alias: Option<&ast::Ident>, only: bool) -> Result<Relation> {
+        let target = self.add_target(name, alias, only)?;
+        let refused = |kind: &str, name: &str| Err(SqlError::new("42809", format!("cannot change {kind} \"{name}\"")));
+        match &target.source {
+            Source::Table(table) if updatable::is_materialized(&table.def, self.catalog) => refused("materialized view", &table.def.name),
+            Source::Table(_) | Source::View(..) => Ok(target),
+            Source::Sequence(sequence) => refused("sequence", &sequence.name),
+            Source::System(_, name) => Err(SqlError::new("42501", format!("permission denied for table {name}"))),
+            _ => refused("relation", &target.name),
+        }
+    }
+
+    /// The WHERE of an UPDATE or a DELETE, which may be CURRENT OF.
+    fn change_filter(&mut self, filter: &ast::Expr, target: &Relation) -> Result<Expr> {
+        let (ast::Expr::Function(call), Some(arguments)) = (filter, marked_arguments(filter, marks::CURRENT_OF)) else {
+            return self.condition(filter, Clause::Where, "WHERE");
+        };
+        let (name, at) = (arguments.first().and_then(|name| quoted_text(name)).unwrap_or_default(), position(&call.name));
+        let variable = match self.options.variables {
+            Some(variables) => variables.find(self, &[name.to_string()], at)?,
+            None => None,
+        };
+        let cursor = match variable {
+            Some(variable) => self.cast(variable, Type::TEXT)?,
+            None => Expr::text(name, Type::TEXT),
+        };
+        let table = self.cast(target.hidden(HiddenColumn::TableOid), Type::INT8)?;
+        self.call(marks::CURRENT_OF, vec![cursor, table, target.hidden(HiddenColumn::RowId)], at)
+    }
+
+    fn returning(&mut self, items: Option<&[ast::SelectItem]>) -> Result<Option<Returning>> {
+        let Some(items) = items else { return Ok(None) };
+        let (values, columns) = self.targets(items, Clause::Returning)?;
+        if values.is_empty() {
+            return Err(SqlError::syntax("RETURNING must have at least one column"));
+        }
+        Ok(Some(Returning { columns, values }))
+    }
+}
+
+impl Change {
+    /// A change without further clauses. The caller sets `next_id`.
+    pub fn new(target: Relation, action: Action) -> Change {
+        let (with, views, from, checks) = Default::default();
+        Change { with, target, views, from, filter: None, action, checks, returning: None, next_id: Id(0) }
+    }
+
+    /// The target's definition. A view counts as a table with just its columns.
+    pub fn table(&self) -> Arc<TableDef> {
+        definition(&self.target)
+    }
+}
+
+fn definition(target: &Relation) -> Arc<TableDef> {
+    match &target.source {
+        Source::Table(table) => table.def.0.clone(),
+        Source::View(view, _) => Arc::new(updatable::as_table(view)),
+        _ => unreachable!("a target is a table or a view"),
+    }
+}
+
+/// Refuses the system columns that a written row does not have yet: its place is known only when it is committed.
+fn check_returned_columns(change: &Change) -> Result<()> {
+    use HiddenColumn::{Cmax, Cmin, Ctid, TableOid, Xmax, Xmin};
+    let (Some(returning), Source::Table(table)) = (&change.returning, &change.target.source) else { return Ok(()) };
+    let is_insert = matches!(change.action, Action::Insert(..));
+    let mut unknown = vec![Ctid, Xmin, Cmin, Cmax];
+    match table.def.is_partitioned() {
+        true => unknown.extend(is_insert.then_some(Xmax)),
+        false => unknown.extend((!is_insert && !table.only && !table.def.stands_alone()).then_some(TableOid)),
+    }
+    match hidden_column_in(&returning.values, &change.target, &unknown) {
+        Some(_) => Err(SqlError::new("0A000", "cannot retrieve a system column in this context")),
+        None => Ok(()),
+    }
+}
+
+/// The first of these hidden columns that one of the values reads.
+fn hidden_column_in<'e>(values: impl IntoIterator<Item = &'e Expr>, relation: &Relation, among: &[HiddenColumn]) -> Option<HiddenColumn> {
+    let mut found = None;
+    for value in values {
+        value.walk(&mut |node| {
+            if let Node::Expr(expr) = node {
+                found = found.or_else(|| among.iter().copied().find(|column| expr.as_column() == Some(column.id(relation.id))));
+            }
+            found.is_none()
+        });
+    }
+    found
+}
+
+/// The arguments of a call that is this mark.
+fn marked_arguments<'e>(expr: &'e ast::Expr, mark: &str) -> Option<Vec<&'e ast::Expr>> {
+    let ast::Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) = expr else { return None };
+    let argument = |argument: &'e ast::FunctionArg| match argument {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    };
+    is_mark(name, mark).then(|| list.args.iter().map(argument).collect())?
+}
+
+fn is_mark(name: &ast::ObjectName, mark: &str) -> bool {
+    matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(name)] if name.value == mark)
+}
+
+fn quoted_text(expr: &ast::Expr) -> Option<&str> {
+    match expr {
+        ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::SingleQuotedString(text), .. }) => Some(text),
+        _ => None,
+    }
+}

@@ -1,0 +1,216 @@
+//! Changes through views. A view is automatically updatable if each of its rows is one row of one relation.
+//!
+//! The view's columns are replaced by their expressions over that relation, view after view, down to a table or to a view with an
+//! INSTEAD OF trigger.
+
+use std::collections::{HashMap, HashSet};
+
+use quire_types::{Catalog, ColumnDef, ColumnId, PolicyCommand, Rights, RoleId, TableDef, TableId, TriggerTiming, ViewCheck, ViewDef};
+
+use super::assignments::assigned_twice;
+use super::{definition, hidden_column_in};
+use crate::names::role_within;
+use crate::tree::walk::{Node, replacing};
+use crate::tree::{Action, Body, Change, CheckKind, Expr, ExprKind, FromItem, HiddenColumn, Id, Query, Relation, RowCheck, Select, Source};
+use crate::{Binder, Result, SqlError};
+
+const NOT_ONE: &str = "Views that do not select from a single table or view are not automatically updatable.";
+
+/// The one relation of a view's query, and the place there of each column that the view does not compute. The error is PostgreSQL's
+/// reason why the view is not updatable.
+pub fn base_relation(query: &Query) -> std::result::Result<(&Relation, Vec<Option<usize>>), &'static str> {
+    let select = plain_select(query)?;
+    let [FromItem::Relation(base)] = select.from.as_slice() else { return Err(NOT_ONE) };
+    match &base.source {
+        Source::Table(table) if table.sample.is_some() => return Err("Views containing TABLESAMPLE are not automatically updatable."),
+        Source::Table(_) | Source::View(..) => {}
+        _ => return Err(NOT_ONE),
+    }
+    let place = |target: &Expr| {
+        let id = target.without_implicit_casts().as_column()?;
+        base.columns.iter().position(|column| column.id == id)
+    };
+    Ok((base, select.targets[..query.columns.len()].iter().map(place).collect()))
+}
+
+fn plain_select(query: &Query) -> std::result::Result<&Select, &'static str> {
+    let select = match &query.body {
+        Body::Select(select) => select,
+        Body::SetOperation(_) => return Err("Views containing UNION, INTERSECT, or EXCEPT are not automatically updatable."),
+        Body::Values(_) => return Err(NOT_ONE),
+    };
+    let has_keys = select.grouping.as_ref().is_some_and(|grouping| !grouping.keys.is_empty() || !grouping.sets.is_empty());
+    let has_sets = select.targets.iter().any(|target| target.set_call().is_some());
+    let objections = [
+        (select.distinct.is_some(), "Views containing DISTINCT are not automatically updatable."),
+        (has_keys, "Views containing GROUP BY are not automatically updatable."),
+        (select.having.is_some(), "Views containing HAVING are not automatically updatable."),
+        (!query.with.is_empty(), "Views containing WITH are not automatically updatable."),
+        (query.limit.is_some() || query.offset.is_some(), "Views containing LIMIT or OFFSET are not automatically updatable."),
+        (select.grouping.is_some(), "Views that return aggregate functions are not automatically updatable."),
+        (
+            select.windows.iter().any(|window| !window.calls.is_empty()),
+            "Views that return window functions are not automatically updatable.",
+        ),
+        (has_sets, "Views that return set-returning functions are not automatically updatable."),
+    ];
+    objections.into_iter().find(|(applies, _)| *applies).map_or(Ok(select.as_ref()), |(_, reason)| Err(reason))
+}
+
+/// Whether a view has an INSTEAD OF trigger for a command.
+pub fn has_instead(view: TableId, command: PolicyCommand, catalog: &Catalog) -> bool {
+    catalog.triggers_on(view).filter(|trigger| trigger.timing == TriggerTiming::InsteadOf).any(|trigger| match command {
+        PolicyCommand::Insert => trigger.events.insert,
+        PolicyCommand::Update => trigger.events.update,
+        PolicyCommand::Delete => trigger.events.delete,
+        PolicyCommand::All | PolicyCommand::Select => false,
+    })
+}
+
+/// Whether a table holds the rows of a materialized view.
+pub(super) fn is_materialized(table: &TableDef, catalog: &Catalog) -> bool {
+    catalog.views.values().any(|view| view.rows_in() == Some(table.id))
+}
+
+/// A view as a table with just its columns.
+pub fn as_table(view: &ViewDef) -> TableDef {
+    let columns: Vec<_> = view.columns.iter().zip(1..).map(|((name, ty), number)| ColumnDef::new(ColumnId(number), name, *ty)).collect();
+    TableDef {
+        id: view.id,
+        schema: view.schema,
+        name: view.name.clone(),
+        version: 1,
+        next_column_id: ColumnId(columns.len() as u32 + 1),
+        earlier: Default::default(),
+        columns,
+        constraints: vec![],
+        clustering: vec![],
+        row_security: Default::default(),
+        inheritance: Default::default(),
+        arrow: Default::default(),
+    }
+}
+
+impl Binder<'_> {
+    /// Replaces the views in the target's place. Gives the role of the lowest one, whose privileges and policies count for the table.
+    pub(super) fn expand_target(&mut self, change: &mut Change, is_read: bool) -> Result<Option<RoleId>> {
+        let command = match change.action {
+            Action::Insert(..) => PolicyCommand::Insert,
+            Action::Delete => PolicyCommand::Delete,
+            Action::Update(_) | Action::Merge(_) => PolicyCommand::Update,
+        };
+        let (mut role, mut cascades) = (None, false);
+        while let Source::View(view, rows) = &mut change.target.source {
+            let view = view.clone();
+            if has_instead(view.id, command, self.catalog) {
+                if command != PolicyCommand::Insert {
+                    *rows = Some(Box::new(self.view_query(&view.0)?));
+                }
+                if hidden_column_in(&change.filter, &change.target, &[HiddenColumn::RowId]).is_some() {
+                    return Err(SqlError::new("0A000", "WHERE CURRENT OF on a view is not implemented"));
+                }
+                break;
+            }
+            if change.views.iter().any(|(above, _)| *above == view) {
+                return Err(SqlError::new("42P17", format!("infinite recursion detected in rules for relation \"{}\"", view.name)));
+            }
+            let query = self.changed_view_query(&view.0)?;
+            let select = self.replace_view(change, &view, &query, command)?;
+            role = Some(role_within(&view, self.env.role()?, self.catalog));
+            self.require_to_change(change, role);
+            if is_read {
+                self.require_on_columns(role, change.table().id, Rights::SELECT, columns_read(select, &change.target));
+            }
+            let is_checked = (cascades || view.options.check.is_some()) && command != PolicyCommand::Delete;
+            cascades |= view.options.check == Some(ViewCheck::Cascaded);
+            if let Some(condition) = select.filter.clone().filter(|_| is_checked) {
+                change.checks.insert(0, RowCheck { kind: CheckKind::View, name: Some(view.name.clone()), condition });
+            }
+            change.views.insert(0, (view, select.filter.clone()));
+        }
+        Ok(role)
+    }
+
+    /// Makes the relation of the view's query the target. Gives the query's SELECT.
+    fn replace_view<'q>(&mut self, change: &mut Change, view: &ViewDef, query: &'q Query, command: PolicyCommand) -> Result<&'q Select> {
+        let refused = |reason| not_updatable(view, command, reason);
+        let (select, (base, places)) = (plain_select(query).map_err(refused)?, base_relation(query).map_err(refused)?);
+        if matches!(&base.source, Source::Table(table) if is_materialized(&table.def, self.catalog)) {
+            return Err(refused(NOT_ONE));
+        }
+        if command != PolicyCommand::Delete && places.iter().all(Option::is_none) {
+            return Err(refused("Views that have no updatable columns are not automatically updatable."));
+        }
+        for (columns, _) in change.assigned_columns() {
+            for at in 0..columns.len() {
+                columns[at] = places[columns[at]].ok_or_else(|| computed_column(view, columns[at], command))?;
+                if columns[..at].contains(&columns[at]) {
+                    return Err(assigned_twice(&base.columns[columns[at]].name));
+                }
+            }
+        }
+        let mut values = change.target.replaced_by(select.targets.clone());
+        values.extend([HiddenColumn::RowId, HiddenColumn::TableOid].map(|column| (column.id(change.target.id), base.hidden(column))));
+        if let Some(update) = change.conflict_update() {
+            let columns = base.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+            let excluded = self.new_relation(&update.excluded.name, columns, base.source.clone());
+            let of_new_row = base.replaced_by(excluded.columns.iter().map(|column| column.expr()).collect());
+            values.extend(update.excluded.replaced_by(select.targets.iter().map(|target| target.with_columns(&of_new_row)).collect()));
+            update.excluded = excluded;
+        }
+        change.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
+        change.target = base.clone();
+        if let Source::Table(table) = &mut change.target.source {
+            // The change takes its own locks, whatever the view's locking clause says.
+            table.lock = None;
+        }
+        Ok(select)
+    }
+}
+
+impl Relation {
+    /// What the relation's columns and its whole row are, by id, if the columns have these values.
+    pub fn replaced_by(&self, values: Vec<Expr>) -> HashMap<Id, Expr> {
+        let fields = self.columns.iter().zip(&values).map(|(column, value)| (column.name.clone(), value.clone())).collect();
+        let whole = (HiddenColumn::WholeRow.id(self.id), Expr::new(ExprKind::Row(fields), self.row_type));
+        self.columns.iter().map(|column| column.id).zip(values).chain([whole]).collect()
+    }
+}
+
+impl Expr {
+    /// The expression with these values in the place of columns.
+    pub fn with_columns(&self, values: &HashMap<Id, Expr>) -> Expr {
+        let mut new = self.clone();
+        new.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
+        new
+    }
+}
+
+/// The columns of its relation that a view reads.
+fn columns_read(select: &Select, base: &Relation) -> Vec<ColumnId> {
+    let mut read = HashSet::new();
+    select.walk(&mut |node| {
+        if let Node::Expr(expr) = node {
+            read.extend(expr.as_column());
+        }
+        true
+    });
+    let is_read = |id: Id| read.contains(&id) || read.contains(&HiddenColumn::WholeRow.id(base.id));
+    base.columns.iter().zip(&definition(base).columns).filter(|(column, _)| is_read(column.id)).map(|(_, def)| def.id).collect()
+}
+
+fn not_updatable(view: &ViewDef, command: PolicyCommand, reason: &str) -> SqlError {
+    let (verb, doing, event) = match command {
+        PolicyCommand::Insert => ("insert into", "inserting into", "INSERT"),
+        PolicyCommand::Delete => ("delete from", "deleting from", "DELETE"),
+        _ => ("update", "updating", "UPDATE"),
+    };
+    let hint = format!("To enable {doing} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO INSTEAD rule.");
+    SqlError::new("55000", format!("cannot {verb} view \"{}\"", view.name)).with_detail(reason).with_hint(hint)
+}
+
+fn computed_column(view: &ViewDef, column: usize, command: PolicyCommand) -> SqlError {
+    let verb = if command == PolicyCommand::Insert { "insert into" } else { "update" };
+    SqlError::new("0A000", format!("cannot {verb} column \"{}\" of view \"{}\"", view.columns[column].0, view.name))
+        .with_detail("View columns that are not columns of their base relation are not updatable.")
+}

@@ -1,0 +1,54 @@
+//! CASE, `coalesce`, `greatest`, `least` and `nullif`.
+
+use sqlparser::ast;
+
+use super::syntax_error;
+use crate::tree::{Case, Choice, Expr, ExprKind, Position};
+use crate::{Binder, Result, Type};
+
+impl Binder<'_> {
+    pub(super) fn case(&mut self, operand: Option<&ast::Expr>, branches: &[ast::CaseWhen], otherwise: Option<&ast::Expr>) -> Result<Expr> {
+        let operand = operand.map(|written| self.expr(written).and_then(|value| self.resolve_unknown(value))).transpose()?;
+        let operand = operand.map(|value| (self.new_id(), value));
+        // ELSE counts first in the choice of the type.
+        let (mut conditions, mut results) = (vec![], vec![Expr::null(Type::UNKNOWN)]);
+        for branch in branches {
+            let mut condition = self.expr(&branch.condition)?;
+            if let Some((id, operand)) = &operand {
+                let at = condition.at.back("WHEN ".len());
+                condition = self.operator("=", vec![Expr::column(*id, operand.ty), condition], at)?;
+            }
+            conditions.push(self.boolean(condition, "CASE/WHEN")?);
+            results.push(self.expr(&branch.result)?);
+        }
+        if let Some(otherwise) = otherwise {
+            results[0] = self.expr(otherwise)?;
+        }
+        let (mut results, ty) = self.unify(results, "CASE")?;
+        let otherwise = results.remove(0);
+        let branches = conditions.into_iter().zip(results).map(|(condition, result)| [condition, result]).collect();
+        let case = Expr::new(ExprKind::Case(Box::new(Case { operand, branches, otherwise })), ty);
+        self.refuse_set_call(&case, &|| "set-returning functions are not allowed in CASE".into())?;
+        Ok(case)
+    }
+
+    pub(super) fn choice(&mut self, choice: Choice, values: Vec<Expr>, construct: &str) -> Result<Expr> {
+        if values.is_empty() {
+            return Err(syntax_error(&")"));
+        }
+        let (values, ty) = self.unify(values, construct)?;
+        let chosen = Expr::new(ExprKind::Choice(choice, values), ty);
+        match choice {
+            Choice::Coalesce => self.refuse_set_call(&chosen, &|| "set-returning functions are not allowed in COALESCE".into())?,
+            Choice::Greatest | Choice::Least => self.require_comparison("<", ty)?,
+        }
+        Ok(chosen)
+    }
+
+    /// The result has the type that `=` takes on its left.
+    pub(super) fn null_if(&mut self, values: Vec<Expr>, at: Position) -> Result<Expr> {
+        let mut pair = <[Expr; 2]>::try_from(values).map_err(|values| syntax_error(&if values.len() < 2 { ")" } else { "," }))?;
+        let (equality, _) = self.resolve_operator("=", &mut pair, at)?;
+        Ok(Expr { at, ty: pair[0].ty, kind: ExprKind::NullIf(equality, Box::new(pair)) })
+    }
+}

@@ -1,0 +1,169 @@
+//! The bodies of SQL functions: the names of their arguments, and the bodies that replace their calls.
+
+use std::collections::HashMap;
+
+use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
+use sqlparser::ast;
+
+use crate::tree::walk::{Node, NodeMut};
+use crate::tree::{Body, Call, CastContext, Expr, ExprKind, Function, Position, Select, Statement, Volatility};
+use crate::{Binder, Environment, Findings, Options, Result, Type, VariableConflict, Variables, stored};
+
+/// The arguments of a SQL function as its body names them. A column hides an argument of the same name.
+pub struct FunctionArguments<'a>(pub &'a FunctionDef);
+
+impl FunctionArguments<'_> {
+    /// The types of `$1`, `$2` and so on. The call has checked the domains, so the body gets their base types.
+    pub fn types(&self) -> Vec<Type> {
+        let without_domain = |ty| if let FunctionType::Value(held, _) = ty { FunctionType::Value(held, None) } else { ty };
+        self.0.given().map(|argument| Type::of_function(without_domain(argument.ty))).collect()
+    }
+
+    /// The place of the argument that a dotted name begins with, and how many parts of the name that takes.
+    pub fn place_of(&self, name: &[String]) -> Option<(usize, usize)> {
+        let named = |part: usize| {
+            let wanted = name.get(part)?;
+            Some((self.0.given().position(|argument| argument.name.as_ref() == Some(wanted))?, part + 1))
+        };
+        named(1).filter(|_| name[0] == self.0.name).or_else(|| named(0))
+    }
+
+    /// Binds one statement of the function's body.
+    pub fn bind(&self, env: &dyn Environment, statement: &ast::Statement, expands: bool) -> Result<(Statement, Findings)> {
+        let mut binder = Binder::new(env, Options { expands, variables: Some(self), ..Options::default() }, self.types());
+        Ok((binder.body_statement(self.0, statement)?, binder.finish()))
+    }
+}
+
+impl Variables for FunctionArguments<'_> {
+    fn find(&self, binder: &mut Binder<'_>, name: &[String], at: Position) -> Result<Option<Expr>> {
+        let Some((place, parts)) = self.place_of(name) else { return Ok(None) };
+        binder.variable(Expr::new(ExprKind::Parameter(place), self.types()[place]).at(at), &name[parts..])
+    }
+
+    fn conflict(&self) -> VariableConflict {
+        VariableConflict::UseColumn
+    }
+}
+
+impl Statement {
+    /// The expression of a `SELECT expression` that has no other clause, no subquery and no call that returns a set.
+    pub fn simple_expression(&self) -> Option<&Expr> {
+        let Statement::Query(query) = self else { return None };
+        let Body::Select(select) = &query.body else { return None };
+        let Select { from, filter: None, grouping: None, having: None, windows, targets, distinct: None } = &**select else { return None };
+        let ([target], [_]) = (&targets[..], &query.columns[..]) else { return None };
+        let is_alone = from.is_empty() && windows.is_empty() && query.with.is_empty() && query.limit.is_none() && query.offset.is_none();
+        (is_alone && !target.has_subquery() && target.set_call().is_none()).then_some(target)
+    }
+}
+
+impl Expr {
+    /// Whether the expression calls a function that a user has defined.
+    pub fn calls_user_function(&self) -> bool {
+        self.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_))))
+    }
+}
+
+impl Binder<'_> {
+    /// A variable, or the field that these names lead to; `None` if there is no such field.
+    pub fn variable(&mut self, mut value: Expr, fields: &[String]) -> Result<Option<Expr>> {
+        let at = value.at;
+        for name in fields {
+            if !self.fields(value.ty).is_some_and(|known| known.iter().any(|(field, _)| field == name)) {
+                return Ok(None);
+            }
+            value = self.field(value, name, at)?;
+        }
+        Ok(Some(value))
+    }
+
+    /// Binds a statement of a function's body. The names in BEGIN ATOMIC mean what they meant at CREATE FUNCTION.
+    pub fn body_statement(&mut self, function: &FunctionDef, statement: &ast::Statement) -> Result<Statement> {
+        let FunctionBody::Parsed { reads, .. } = &function.body else { return self.statement(statement) };
+        let mut statement = statement.clone();
+        stored::respell(&mut statement, self.catalog);
+        self.stored_statement(&statement, reads)
+    }
+
+    /// The body of a SQL function in the place of its call, if the body is one expression and means the same there.
+    pub(crate) fn inline(&mut self, call: &Call, ty: Type) -> Result<Option<Expr>> {
+        let Function::User(function) = &call.function else { return Ok(None) };
+        if !self.options.expands || !is_plain(function) || !self.env.may_inline(&function.0) {
+            return Ok(None);
+        }
+        let Some(body) = self.simple_body(function).filter(|body| fits_call(body, &call.args, function.is_strict)) else { return Ok(None) };
+        let Some(mut body) = self.coerce(body, ty, CastContext::Assignment)? else { return Ok(None) };
+        let mut operands = HashMap::new();
+        body.walk_mut(&mut |node| {
+            let NodeMut::Expr(expr) = node else { return true };
+            expr.at = Position::default();
+            match &mut expr.kind {
+                ExprKind::Parameter(place) => {
+                    let argument = call.args[*place].clone();
+                    expr.kind =
+                        if argument.ty == expr.ty { argument.kind } else { ExprKind::Cast(Box::new(argument), CastContext::Implicit) };
+                    return false;
+                }
+                // Another binder has numbered the operands of CASE.
+                ExprKind::Case(case) => {
+                    case.operand.iter_mut().for_each(|(id, _)| *id = *operands.entry(*id).or_insert_with(|| self.new_id()))
+                }
+                ExprKind::Column(id) => *id = operands[&*id],
+                _ => {}
+            }
+            true
+        });
+        Ok(Some(body))
+    }
+
+    /// A body that is one expression over the arguments and built-in functions. If a body is wrong, the call says so when it runs.
+    fn simple_body(&self, function: &FunctionDef) -> Option<Expr> {
+        let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
+        let [statement @ ast::Statement::Query(query)] = &self.env.parse_statements(sql).ok()?[..] else { return None };
+        query.body.as_select().filter(|select| select.from.is_empty())?;
+        let (statement, _) = FunctionArguments(function).bind(self.env, statement, false).ok()?;
+        let body = statement.simple_expression()?;
+        // Only the body's own binder knows the fields of anonymous rows.
+        let has_record = body.any(&mut |expr| matches!(expr.ty.plain(), Type::RECORD | Type::RECORD_ARRAY));
+        (!has_record && !body.calls_user_function() && body.volatility(self.catalog) != Volatility::Volatile).then(|| body.clone())
+    }
+}
+
+/// Whether a call does nothing but evaluate the body.
+fn is_plain(function: &FunctionDef) -> bool {
+    let is_concrete = |ty| matches!(ty, FunctionType::Value(..)) && ty != FunctionType::RECORD;
+    // A strict call with a NULL argument is NULL, whatever the domain of the result says.
+    let skips_domain = function.is_strict && matches!(function.returns, FunctionType::Value(_, Some(_)));
+    let has_own_state = function.security_definer || !function.settings.is_empty();
+    function.kind == FunctionKind::Function
+        && function.language == "sql"
+        && !function.returns_set
+        && !has_own_state
+        && !skips_domain
+        && function.types().all(is_concrete)
+}
+
+/// Whether the body computes each argument exactly once, and is NULL where a strict function would be.
+fn fits_call(body: &Expr, args: &[Expr], is_strict: bool) -> bool {
+    let mut uses = vec![0; args.len()];
+    body.walk(&mut |node| {
+        if let Node::Expr(Expr { kind: ExprKind::Parameter(place), .. }) = node {
+            uses[*place] += 1;
+        }
+        true
+    });
+    let is_cheap =
+        |arg: &Expr| matches!(arg.without_implicit_casts().kind, ExprKind::Constant(_) | ExprKind::Parameter(_) | ExprKind::Column(_));
+    let fits = |(arg, uses): (&Expr, &usize)| is_cheap(arg) || *uses == 1 && arg.set_call().is_none();
+    args.iter().zip(&uses).all(fits) && !(is_strict && (uses.contains(&0) || body.any(&mut |expr| !passes_null_on(expr))))
+}
+
+fn passes_null_on(expr: &Expr) -> bool {
+    match &expr.kind {
+        ExprKind::Constant(_) | ExprKind::Parameter(_) | ExprKind::Cast(..) | ExprKind::Not(_) => true,
+        ExprKind::Operator(operator, _) => operator.function.is_strict,
+        ExprKind::Call(call) => matches!(call.function, Function::Builtin(signature) if signature.is_strict),
+        _ => false,
+    }
+}

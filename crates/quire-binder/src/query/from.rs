@@ -1,0 +1,140 @@
+//! The items of FROM: their aliases, and what each of them may see.
+
+use sqlparser::ast::{self, TableAlias, TableFactor, TableSampleKind, TableSampleMethod};
+
+use super::UNNAMED;
+use crate::names::{fold, position, syntax_error};
+use crate::scope::{Item, Sight, Visibility};
+use crate::tree::{Column, FromItem, HiddenColumn, Position, Relation, Sample, Source};
+use crate::{Binder, Clause, Result, SqlError, Type};
+
+impl Binder<'_> {
+    /// Binds a FROM list, and brings its items into sight.
+    pub fn sources(&mut self, from: &[ast::TableWithJoins]) -> Result<Vec<FromItem>> {
+        let mut items = Vec::with_capacity(from.len());
+        for tables in from {
+            let first = self.scope.level().items.len();
+            items.push(self.joined_tables(tables)?);
+            self.check_item_names(0, first)?;
+        }
+        Ok(items)
+    }
+
+    /// Binds one item of FROM, and brings it into sight.
+    #[recursive::recursive]
+    pub fn source(&mut self, factor: &TableFactor) -> Result<FromItem> {
+        if let TableFactor::NestedJoin { table_with_joins, alias } = factor {
+            return self.nested_join(table_with_joins, alias.as_ref());
+        }
+        let (clause, sight) = match factor {
+            TableFactor::Derived { lateral: true, .. } => (Clause::FromSubquery, Sight::Lateral),
+            TableFactor::Derived { .. } => (Clause::FromSubquery, Sight::From(usize::MAX)),
+            TableFactor::Table { args: None, .. } => (Clause::FromFunction, Sight::From(usize::MAX)),
+            _ => (Clause::FromFunction, Sight::Lateral),
+        };
+        let outer = self.set_clause(clause);
+        self.scope.level_mut().sight = sight;
+        let (mut relation, item) = self.relation_item(factor)?;
+        let level = self.scope.level_mut();
+        (level.clause, level.sight) = (outer, Sight::All);
+        relation.is_lateral = std::mem::take(&mut level.has_lateral_reference);
+        level.items.push(item);
+        Ok(FromItem::Relation(Box::new(relation)))
+    }
+
+    fn relation_item(&mut self, factor: &TableFactor) -> Result<(Relation, Item)> {
+        match factor {
+            TableFactor::Table { name, alias, args: None, .. } if let Some(call) = self.keyword_table_call(name)? => {
+                self.function_relation(vec![call], alias.as_ref(), false)
+            }
+            // Behind a table, WITH ORDINALITY is the mark for ONLY.
+            TableFactor::Table { name, alias, args: None, with_ordinality: only, sample, .. } => {
+                let (mut relation, item) = self.named_relation(name, alias.as_ref(), *only)?;
+                if let Some(TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) = sample {
+                    self.sample_table(&mut relation, sample, position(name))?;
+                }
+                Ok((relation, item))
+            }
+            TableFactor::Table { name, alias, args: Some(ast::TableFunctionArgs { args, .. }), with_ordinality, .. }
+            | TableFactor::Function { name, alias, args, with_ordinality, .. } => {
+                let calls = self.table_calls(name, args)?;
+                self.function_relation(calls, alias.as_ref(), *with_ordinality)
+            }
+            TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
+                let calls = self.unnest_calls(array_exprs.iter().collect())?;
+                self.function_relation(calls, alias.as_ref(), *with_ordinality)
+            }
+            TableFactor::Derived { subquery, alias, .. } => {
+                let query = self.query(subquery)?;
+                let (relation, item) =
+                    self.aliased_result(UNNAMED, alias.as_ref(), query.columns.clone(), Source::Subquery(Box::new(query)))?;
+                Ok((relation, if alias.is_some() { item } else { Item { name: None, ..item } }))
+            }
+            other => Err(syntax_error(other)),
+        }
+    }
+
+    /// The relation of a subquery or a WITH query.
+    pub(super) fn aliased_result(
+        &mut self,
+        name: &str,
+        alias: Option<&TableAlias>,
+        mut columns: Vec<Column>,
+        source: Source,
+    ) -> Result<(Relation, Item)> {
+        rename_columns(columns.iter_mut().map(|column| &mut column.name).collect(), alias)?;
+        let relation = self.relation_of_result(alias.map(|alias| fold(&alias.name)).as_deref().unwrap_or(name), columns, source);
+        let item = Item { hidden_name: alias.map(|_| name.to_string()), ..Item::of(&relation) };
+        Ok((relation, item))
+    }
+
+    fn sample_table(&mut self, relation: &mut Relation, written: &ast::TableSample, at: Position) -> Result<()> {
+        let (method, percent) = match (&written.name, &written.quantity) {
+            (Some(TableSampleMethod::Bernoulli), Some(quantity)) => ("bernoulli", &quantity.value),
+            (Some(TableSampleMethod::System), Some(quantity)) => ("system", &quantity.value),
+            _ => return Err(SqlError::syntax("TABLESAMPLE is followed by BERNOULLI or SYSTEM, and a percentage in parentheses")),
+        };
+        let Source::Table(table) = &mut relation.source else {
+            return Err(at.error("0A000", "TABLESAMPLE clause can only be applied to tables and materialized views"));
+        };
+        let mut argument = |value: &ast::Expr, ty: Type, what: &str| self.expr(value).and_then(|value| self.argument_of(value, ty, what));
+        let percent = argument(percent, Type::FLOAT4, "TABLESAMPLE")?;
+        let seed =
+            written.seed.as_ref().map(|seed| argument(&ast::Expr::Value(seed.value.clone()), Type::FLOAT8, "REPEATABLE")).transpose()?;
+        table.sample = Some(Box::new(Sample { method, percent, seed }));
+        if written.seed.is_some() {
+            // The rows of a repeatable sample are chosen by all their values, so the sample tells of each column.
+            self.note_reads(&relation.hidden(HiddenColumn::WholeRow));
+        }
+        Ok(())
+    }
+
+    /// 42712 if an item from `right` on has the name of one between `left` and `right`. Tables of two schemas may share a name.
+    pub(super) fn check_item_names(&self, left: usize, right: usize) -> Result<()> {
+        let (earlier, later) = self.scope.level().items[left..].split_at(right - left);
+        for item in later.iter().filter(|item| item.visibility != Visibility::Hidden) {
+            let Some(name) = &item.name else { continue };
+            let is_of_other_schema = |other: &Item| matches!((&item.schema, &other.schema), (Some(own), Some(other)) if own != other);
+            if !self.options.is_stored && earlier.iter().any(|other| other.is_named(name) && !is_of_other_schema(other)) {
+                return Err(SqlError::new("42712", format!("table name \"{name}\" specified more than once")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Gives the first columns the names that an alias lists.
+pub(crate) fn rename_columns(names: Vec<&mut String>, alias: Option<&TableAlias>) -> Result<()> {
+    alias.map_or(Ok(()), |alias| rename_columns_of("table", names, alias))
+}
+
+/// Like [`rename_columns`], for the `kind` of relation that an error names.
+pub(super) fn rename_columns_of(kind: &str, names: Vec<&mut String>, alias: &TableAlias) -> Result<()> {
+    let (available, specified) = (names.len(), alias.columns.len());
+    if specified > available {
+        let message = format!("{kind} \"{}\" has {available} columns available but {specified} columns specified", fold(&alias.name));
+        return Err(SqlError::new("42P10", message));
+    }
+    names.into_iter().zip(&alias.columns).for_each(|(name, column)| *name = fold(&column.name));
+    Ok(())
+}

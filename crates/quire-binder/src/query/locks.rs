@@ -1,0 +1,133 @@
+//! Locking clauses. A clause reaches the tables of its query, and those of the subqueries and views in that query's FROM.
+
+use quire_types::{LockMode, PolicyCommand, RoleId};
+use sqlparser::ast::{self, LockType, NonBlock};
+
+use super::first_present;
+use crate::names::{fold, idents, role_within};
+use crate::tree::{Body, FromItem, Id, JoinKind, LockWait, Position, Query, Relation, RowLock, Source};
+use crate::{Binder, LockedRelation, Result, SqlError, marks};
+
+/// A locking clause on its way to the tables.
+#[derive(Clone, Copy)]
+struct Locking {
+    lock: RowLock,
+    /// The one relation that OF names.
+    of: Option<Id>,
+    /// The role of the view that the clause has entered.
+    role: Option<RoleId>,
+    /// The clause has entered the nullable side of an outer join.
+    is_nullable: bool,
+}
+
+impl Locking {
+    fn refusal(self, why: &str) -> SqlError {
+        SqlError::new("0A000", format!("FOR {} {why}", self.lock.strength()))
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn locking_clause(&mut self, query: &mut Query, clause: &ast::LockClause) -> Result<()> {
+        let (lock, name) = read_clause(clause);
+        if query.with_ties && lock.wait == LockWait::SkipLocked {
+            return Err(SqlError::syntax("SKIP LOCKED and WITH TIES options cannot be used together"));
+        }
+        let mut locking = Locking { lock, of: None, role: self.scope.text.role, is_nullable: false };
+        match (&query.body, name.last()) {
+            (Body::Values(_), _) => return Err(locking.refusal("cannot be applied to VALUES")),
+            (Body::Select(_), Some(ident)) => {
+                let (at, strength) = (Position::from(name[0].span), lock.strength());
+                if name.len() > 1 && !self.options.is_stored {
+                    return Err(at.error("42601", format!("FOR {strength} must specify unqualified relation names")));
+                }
+                let name = fold(ident);
+                let item = self.scope.level().items.iter().find(|item| item.name.as_ref() == Some(&name));
+                let item = item
+                    .ok_or_else(|| at.error("42P01", format!("relation \"{name}\" in FOR {strength} clause not found in FROM clause")))?;
+                locking.of = Some(item.id().ok_or_else(|| at.locate(locking.refusal("cannot be applied to a join")))?);
+            }
+            _ => {}
+        }
+        query.locks.push((lock, locking.of.into_iter().collect()));
+        self.lock_query(query, locking)
+    }
+
+    fn lock_query(&mut self, query: &mut Query, locking: Locking) -> Result<()> {
+        let select = match &mut query.body {
+            Body::Select(select) => select,
+            Body::Values(_) => return Ok(()),
+            Body::SetOperation(_) => return Err(locking.refusal("is not allowed with UNION/INTERSECT/EXCEPT")),
+        };
+        let clauses = [
+            (select.distinct.is_some(), "DISTINCT clause"),
+            (select.grouping.as_ref().is_some_and(|groups| !groups.keys.is_empty() || !groups.written_sets.is_empty()), "GROUP BY clause"),
+            (select.having.is_some(), "HAVING clause"),
+            (select.grouping.is_some(), "aggregate functions"),
+            (select.windows.iter().any(|window| !window.calls.is_empty()), "window functions"),
+            (select.targets.iter().any(|target| target.set_call().is_some()), "set-returning functions in the target list"),
+        ];
+        if let Some(clause) = first_present(&clauses) {
+            return Err(locking.refusal(&format!("is not allowed with {clause}")));
+        }
+        select.from.iter_mut().try_for_each(|item| self.lock_item(item, locking))
+    }
+
+    #[recursive::recursive]
+    fn lock_item(&mut self, item: &mut FromItem, locking: Locking) -> Result<()> {
+        match item {
+            FromItem::Relation(relation) if locking.of.is_none_or(|id| id == relation.id) => self.lock_relation(relation, locking),
+            FromItem::Relation(_) => Ok(()),
+            FromItem::Join(join) => {
+                let kind = join.kind;
+                let side = |nulling| Locking { is_nullable: locking.is_nullable || [nulling, JoinKind::Full].contains(&kind), ..locking };
+                self.lock_item(&mut join.left, side(JoinKind::Right))?;
+                self.lock_item(&mut join.right, side(JoinKind::Left))
+            }
+        }
+    }
+
+    fn lock_relation(&mut self, relation: &mut Relation, locking: Locking) -> Result<()> {
+        let Locking { lock, role, .. } = locking;
+        let unlockable = match &mut relation.source {
+            Source::Table(_) if locking.is_nullable => {
+                return Err(locking.refusal("cannot be applied to the nullable side of an outer join"));
+            }
+            Source::Table(table) => {
+                table.lock = Some(table.lock.map_or(lock, |earlier| earlier.and(lock)));
+                self.findings.locked.push(LockedRelation { id: table.def.id, lock, role });
+                return self.apply_policies(relation, PolicyCommand::Update, role);
+            }
+            Source::View(view, query) => {
+                self.findings.locked.push(LockedRelation { id: view.id, lock, role });
+                let role = Some(role_within(view, self.env.role()?, self.catalog));
+                return query.as_mut().map_or(Ok(()), |query| self.lock_query(query, Locking { of: None, role, ..locking }));
+            }
+            Source::Subquery(query) => return self.lock_query(query, Locking { of: None, ..locking }),
+            Source::Sequence(sequence) => {
+                return Err(SqlError::new("42809", format!("cannot lock rows in sequence \"{}\"", sequence.name)));
+            }
+            Source::System(..) => "a system catalog",
+            Source::Ephemeral(_) => "a named tuplestore",
+            Source::Cte(_) => "a WITH query",
+            Source::Functions { .. } => "a function",
+        };
+        if locking.of.is_some() { Err(locking.refusal(&format!("cannot be applied to {unlockable}"))) } else { Ok(()) }
+    }
+}
+
+/// The lock that a clause asks for, and the name behind its OF.
+fn read_clause(clause: &ast::LockClause) -> (RowLock, Vec<&ast::Ident>) {
+    let (mark, name): (Vec<_>, Vec<_>) = clause.of.iter().flat_map(idents).partition(|ident| ident.value == marks::KEY_LOCK);
+    let mode = match (&clause.lock_type, mark.is_empty()) {
+        (LockType::Update, true) => LockMode::ForUpdate,
+        (LockType::Update, false) => LockMode::ForNoKeyUpdate,
+        (LockType::Share, true) => LockMode::ForShare,
+        (LockType::Share, false) => LockMode::ForKeyShare,
+    };
+    let wait = match clause.nonblock {
+        None => LockWait::Wait,
+        Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
+        Some(NonBlock::Nowait) => LockWait::NoWait,
+    };
+    (RowLock { mode, wait }, name)
+}

@@ -1,0 +1,177 @@
+//! Views and policies: stored texts that are bound in a scope of their own, with the privileges of another role.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use quire_types::{PolicyCommand, PolicyDef, PolicyExpr, RoleId, ViewDef, ViewRead};
+use sqlparser::ast;
+
+use super::Text;
+use super::relations::item_as_read;
+use crate::names::{RelationDef, role_within};
+use crate::tree::walk::replacing;
+use crate::tree::{Body, Expr, HiddenColumn, Id, Query, Relation, Source, Statement};
+use crate::{Binder, Clause, Options, Result, SqlError, Type};
+
+/// Which rows a policy judges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowVersion {
+    /// USING
+    Existing,
+    /// WITH CHECK, or else USING.
+    New,
+}
+
+impl Binder<'_> {
+    /// Binds a stored text. It sees no name of the statement, and `reads` says which relations it means.
+    pub fn within_definition<T>(
+        &mut self,
+        reads: &[ViewRead],
+        role: Option<RoleId>,
+        bind: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let text = Text { first_level: self.scope.levels.len(), role, reads: reads.to_vec(), ..Text::default() };
+        let (outer_text, outer_options) = (std::mem::replace(&mut self.scope.text, text), self.options);
+        self.options = Options { is_stored: true, infers_parameters: false, variables: None, ..outer_options };
+        let bound = self.in_level(bind);
+        (self.scope.text, self.options) = (outer_text, outer_options);
+        bound.map_err(SqlError::without_place)
+    }
+
+    /// Binds a statement of a function's stored body. It sees the function's arguments, and needs the privileges of the current role.
+    pub(crate) fn stored_statement(&mut self, statement: &ast::Statement, reads: &[ViewRead]) -> Result<Statement> {
+        let outer = (std::mem::replace(&mut self.scope.text.reads, reads.to_vec()), std::mem::replace(&mut self.options.is_stored, true));
+        let bound = self.statement(statement);
+        (self.scope.text.reads, self.options.is_stored) = outer;
+        bound.map_err(SqlError::without_place)
+    }
+
+    /// A view's query, with the names and the types of the view's columns.
+    pub fn view_query(&mut self, view: &Arc<ViewDef>) -> Result<Query> {
+        self.bind_view(view, false)
+    }
+
+    /// The query of a view through which rows are changed. The relations of its own FROM get no privilege, policy or expansion.
+    pub fn changed_view_query(&mut self, view: &Arc<ViewDef>) -> Result<Query> {
+        self.bind_view(view, true)
+    }
+
+    fn bind_view(&mut self, view: &ViewDef, is_changed: bool) -> Result<Query> {
+        if self.scope.expanding.contains(&view.id) {
+            return Err(SqlError::new("42P17", format!("infinite recursion detected in rules for relation \"{}\"", view.name)));
+        }
+        let role = role_within(view, self.env.role()?, self.catalog);
+        self.scope.expanding.push(view.id);
+        let query = self.within_definition(&view.reads, Some(role), |binder| {
+            binder.scope.text.is_changed_view = is_changed;
+            let query = binder.view_text(view).and_then(|text| binder.query(&text))?;
+            if query.columns.len() != view.columns.len() {
+                return Err(SqlError::internal(format!("the query of view \"{}\" has other columns than the view", view.name)));
+            }
+            binder.fit_to_view(query, view)
+        });
+        self.scope.expanding.pop();
+        query
+    }
+
+    /// Casts the columns for which an earlier release has stored another type.
+    fn fit_to_view(&mut self, mut query: Query, view: &ViewDef) -> Result<Query> {
+        for (place, (name, stored)) in view.columns.iter().enumerate() {
+            query.columns[place].name.clone_from(name);
+            if query.columns[place].ty.sql_type(self.catalog) == Some(*stored) || query.columns[place].ty == Type::of(*stored) {
+                continue;
+            }
+            let is_sorted = query.order.iter().any(|key| key.key == place);
+            if is_sorted || !matches!(&query.body, Body::Select(select) if select.distinct.is_none()) {
+                let rows = self.subquery_relation(query);
+                query = self.select_all(rows);
+            }
+            if let Body::Select(select) = &mut query.body {
+                select.targets[place] = self.cast(select.targets[place].take(), Type::of(*stored))?;
+                query.columns[place].ty = Type::of(*stored);
+            }
+        }
+        Ok(query)
+    }
+
+    /// Leaves a table only the rows that a role may find for a command.
+    pub(crate) fn apply_policies(&mut self, relation: &mut Relation, command: PolicyCommand, role: Option<RoleId>) -> Result<()> {
+        let checks = self.policy_checks(relation, command, RowVersion::Existing, role)?;
+        if let (Source::Table(table), false) = (&mut relation.source, checks.is_empty()) {
+            let condition = Expr::and(checks.into_iter().map(|(_, condition)| condition).collect());
+            let earlier = table.policy.take().filter(|earlier| !earlier.is_same(&condition));
+            table.policy = Some(Expr::and(earlier.into_iter().chain([condition]).collect()));
+        }
+        Ok(())
+    }
+
+    /// What the rows of a table must satisfy: one of the permissive policies, then each restrictive one, with its name. There is no
+    /// condition if row security does not apply to the role.
+    pub fn policy_checks(
+        &mut self,
+        relation: &Relation,
+        command: PolicyCommand,
+        version: RowVersion,
+        role: Option<RoleId>,
+    ) -> Result<Vec<(Option<String>, Expr)>> {
+        let (Source::Table(table), true) = (&relation.source, self.options.expands) else { return Ok(vec![]) };
+        let role = role.map_or_else(|| self.env.role(), Ok)?;
+        let Some(mut policies) = self.env.policies(&table.def, role)? else { return Ok(vec![]) };
+        if !table.def.stands_alone() && !table.only {
+            return Err(SqlError::unsupported(format!("row-level security of \"{}\", which has partitions or heirs", table.def.name)));
+        }
+        policies.retain(|policy| [PolicyCommand::All, command].contains(&policy.command));
+        // A policy may read its own table, if the policies for that reading have no subquery.
+        let endless = || SqlError::new("42P17", format!("infinite recursion detected in policy for relation \"{}\"", table.def.name));
+        let nesting = self.scope.expanding.iter().filter(|id| **id == table.def.id).count();
+        if nesting > 1 {
+            return Err(endless());
+        }
+        self.scope.expanding.push(table.def.id);
+        let checks = self.combine_policies(relation, &policies, version, role);
+        self.scope.expanding.pop();
+        let checks = checks?;
+        if nesting > 0 && checks.iter().any(|(_, condition)| condition.has_subquery()) { Err(endless()) } else { Ok(checks) }
+    }
+
+    fn combine_policies(
+        &mut self,
+        relation: &Relation,
+        policies: &[PolicyDef],
+        version: RowVersion,
+        role: RoleId,
+    ) -> Result<Vec<(Option<String>, Expr)>> {
+        let (mut permissive, mut checks) = (vec![], vec![]);
+        for policy in policies {
+            let Some(text) = policy.check.as_ref().filter(|_| version == RowVersion::New).or(policy.using.as_ref()) else { continue };
+            let condition = self.policy_condition(relation, text, Some(role))?;
+            if policy.restrictive { checks.push((Some(policy.name.clone()), condition)) } else { permissive.push(condition) }
+        }
+        checks.insert(0, (None, Expr::or(permissive)));
+        Ok(checks)
+    }
+
+    /// A policy's condition over the columns of its table, which it reads without a privilege.
+    pub fn policy_condition(&mut self, relation: &Relation, text: &PolicyExpr, role: Option<RoleId>) -> Result<Expr> {
+        let (Source::Table(table), Some(read)) = (&relation.source, text.reads.first()) else {
+            return Err(SqlError::internal("a policy has no table"));
+        };
+        self.within_definition(&text.reads, role, |binder| {
+            binder.scope.text.is_policy = true;
+            let mut own = binder.defined_relation(RelationDef::Table(&table.def.0), &read.name).0;
+            let item = item_as_read(&mut own, Some(read), None)?;
+            binder.scope.level_mut().items.push(item);
+            let mut condition = binder.stored_condition(&text.sql, Clause::Policy)?;
+            if condition.has_subquery() || condition.calls_user_function() {
+                binder.findings.querying_policies.push(table.def.name.clone());
+            }
+            let ids: HashMap<Id, Id> = column_ids(&own).zip(column_ids(relation)).collect();
+            condition.walk_mut(&mut replacing(|expr| Some(Expr::column(*ids.get(&expr.as_column()?)?, expr.ty))));
+            Ok(condition)
+        })
+    }
+}
+
+fn column_ids(relation: &Relation) -> impl Iterator<Item = Id> {
+    HiddenColumn::ALL.map(|column| column.id(relation.id)).into_iter().chain(relation.columns.iter().map(|column| column.id))
+}

@@ -1,0 +1,90 @@
+//! Notes the privileges that a text needs and the objects that it depends on, while its names are resolved.
+
+use quire_types::{ColumnId, FIRST_ROLE, Need, Rights, RightsTarget, SchemaId, TableId};
+
+use super::{IdInfo, StoredPart};
+use crate::names::TEMP_SCHEMA;
+use crate::tree::{Expr, Id, Relation};
+use crate::{Binder, Columns, Dependency, Privilege, Result, SqlError};
+
+impl Binder<'_> {
+    /// Notes a privilege. Within a view or a policy, a privilege without a role is needed by that definition's role.
+    pub fn require(&mut self, privilege: Privilege) {
+        let role = privilege.role.or(self.scope.text.role);
+        if let (Some(_), RightsTarget::Relation(id), false) = (role, privilege.on, self.scope.text.is_policy)
+            && let Some(schema) = self.catalog.schema_of(id).filter(|schema| *schema != TEMP_SCHEMA)
+        {
+            // A view reaches only into the schemas that its role may use.
+            let usage = Privilege::whole(RightsTarget::Schema(schema), Rights::USAGE | Rights::CREATE);
+            self.findings.privileges.push(Privilege { role, ..usage });
+        }
+        self.findings.privileges.push(Privilege { role, ..privilege });
+    }
+
+    /// 42501 unless the current role may use the schema of an object that a text names. A stored text was checked when it was written.
+    pub fn check_usage(&self, schema: SchemaId) -> Result<()> {
+        if self.options.is_stored || schema == TEMP_SCHEMA || !self.catalog.schemas.contains_key(&schema) {
+            return Ok(());
+        }
+        let need = Need { role: self.env.role()?, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
+        if need.role == FIRST_ROLE.0 || self.catalog.allows(&need) {
+            Ok(())
+        } else {
+            Err(SqlError::new("42501", self.catalog.denial(&need)))
+        }
+    }
+
+    pub fn depend(&mut self, dependency: Dependency) {
+        let is_expansion = self.options.expands && self.scope.text.first_level > 0;
+        if !is_expansion && self.scope.dependencies.insert(dependency) {
+            self.findings.dependencies.push(dependency);
+        }
+    }
+
+    /// Whether the text has named a column of a table or a view, or its whole row.
+    pub fn is_read(&self, relation: &Relation) -> bool {
+        matches!(self.scope.selected.get(&relation.id), Some(Some(_)))
+    }
+
+    /// Requires SELECT on some column of a relation, if the relation needs privileges. Returns the columns that are required so far.
+    pub(super) fn require_select(&mut self, relation: Id, table: TableId) -> Option<&mut Columns> {
+        let place = (*self.scope.selected.get(&relation)?).unwrap_or_else(|| {
+            self.require(Privilege { columns: Columns::Any, ..Privilege::whole(RightsTarget::Relation(table), Rights::SELECT) });
+            self.findings.privileges.len() - 1
+        });
+        self.scope.selected.insert(relation, Some(place));
+        Some(&mut self.findings.privileges[place].columns)
+    }
+
+    /// Notes that the text reads the columns in an expression.
+    pub fn note_reads(&mut self, expr: &Expr) {
+        expr.any(&mut |part| {
+            part.as_column().into_iter().for_each(|id| self.note_read(id));
+            false
+        });
+    }
+
+    fn note_read(&mut self, id: Id) {
+        let info = self.scope.info(id);
+        let (Some(relation), Some((table, part)), false) = (info.relation, info.stored, info.is_read) else { return };
+        self.scope.ids[id.0 as usize].is_read = true;
+        let read = match part {
+            StoredPart::Column(column) => {
+                self.depend(Dependency::Column(table, column));
+                Columns::Each(vec![column])
+            }
+            StoredPart::WholeRow => Columns::Each(self.stored_columns(relation)),
+            StoredPart::SystemColumn => Columns::Whole,
+        };
+        match (self.require_select(relation, table), read) {
+            (None | Some(Columns::Whole), _) => {}
+            (Some(Columns::Each(required)), Columns::Each(read)) => required.extend(read),
+            (Some(required), read) => *required = read,
+        }
+    }
+
+    fn stored_columns(&self, relation: Id) -> Vec<ColumnId> {
+        let own = self.scope.ids[relation.0 as usize + 1..].iter().take_while(|info| info.relation == Some(relation));
+        own.filter_map(IdInfo::stored_column).collect()
+    }
+}

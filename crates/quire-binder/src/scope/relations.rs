@@ -1,0 +1,215 @@
+//! What a name means where a relation stands: a table, a view, a sequence or a system catalog.
+
+use std::sync::Arc;
+
+use quire_types::{ColumnId, PolicyCommand, SchemaId, TableDef, TableId, TypeId, ViewRead};
+use sqlparser::ast::{Ident, ObjectName, TableAlias};
+
+use super::{Item, StoredPart};
+use crate::names::{self, RelationDef, find_relation, fold, idents, position, schema_named, searched, split};
+use crate::query::rename_columns;
+use crate::tree::{Defined, HiddenColumn, Purpose, Relation, Source, Table};
+use crate::{Binder, Dependency, ExternalRelation, Result, Type};
+
+const SEQUENCE_COLUMNS: [(&str, Type); 3] = [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
+
+enum Found<'c> {
+    /// The relation, and how a stored text knows it.
+    Defined(RelationDef<'c>, Option<ViewRead>),
+    External(Box<ExternalRelation>),
+}
+
+/// What a statement does with a relation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    /// The statement changes it, and needs SELECT only on the columns that it names.
+    Change,
+    /// The caller requires the privileges, and applies the policies.
+    Unchecked,
+}
+
+pub(super) fn row_type(relation: TableId) -> Type {
+    Type::new(TypeId::of_rows(relation).0)
+}
+
+impl<'a> Binder<'a> {
+    /// The users' schemas in which a name is looked up.
+    pub fn schemas(&self, schema: Option<&str>) -> Vec<SchemaId> {
+        names::schemas(self.catalog, self.env.search_path(), schema)
+    }
+
+    /// Brings a table into sight for the expressions of its definition. They need no privilege.
+    pub fn add_table(&mut self, table: &Arc<TableDef>, alias: Option<&str>) -> Relation {
+        let relation = self.defined_relation(RelationDef::Table(table), alias.unwrap_or(&table.name)).0;
+        let schema = self.catalog.schemas.get(&table.schema).filter(|_| alias.is_none()).map(|schema| schema.name.clone());
+        self.scope.level_mut().items.push(Item { schema, ..Item::of(&relation) });
+        relation
+    }
+
+    /// Brings the relation that a statement changes into sight. A view is not expanded, and a table gets no policy.
+    pub fn add_target(&mut self, name: &ObjectName, alias: Option<&Ident>, only: bool) -> Result<Relation> {
+        let alias = alias.map(|name| TableAlias { explicit: true, name: name.clone(), columns: vec![], at: None });
+        let (relation, item) = self.open_relation(name, alias.as_ref(), only, Access::Change)?;
+        self.scope.level_mut().items.push(Item { refuses_lateral: true, ..item });
+        Ok(relation)
+    }
+
+    /// A relation that FROM names.
+    pub(crate) fn named_relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>, only: bool) -> Result<(Relation, Item)> {
+        if let (1, Some(ident)) = (name.0.len(), idents(name).next())
+            && let Some(found) = self.cte_reference(ident, alias)?
+        {
+            return Ok(found);
+        }
+        let is_changed = self.scope.text.is_changed_view && self.scope.depth() == self.scope.text.first_level + 1;
+        self.open_relation(name, alias, only, if is_changed { Access::Unchecked } else { Access::Read })
+    }
+
+    fn open_relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>, only: bool, access: Access) -> Result<(Relation, Item)> {
+        let (schema, own_name, found) = self.look_up_relation(name).map_err(|error| position(name).locate(error))?;
+        let called = alias.map_or_else(|| own_name.clone(), |alias| fold(&alias.name));
+        let (relation, item) = match found {
+            Found::External(external) => self.open_external(*external, &called, alias)?,
+            Found::Defined(def, read) => {
+                let (mut relation, id) = self.defined_relation(def, &called);
+                // The schemas of a statement that runs are checked with its privileges, by the rights of the present.
+                if let Some(schema) = self.catalog.schema_of(id).filter(|_| !self.options.expands) {
+                    self.check_usage(schema)?;
+                }
+                self.depend(Dependency::Relation(id));
+                if let Source::Table(table) = &mut relation.source {
+                    table.only = only;
+                }
+                if access != Access::Unchecked {
+                    self.scope.selected.insert(relation.id, None);
+                }
+                if access == Access::Read {
+                    self.require_select(relation.id, id);
+                    self.expand_relation(&mut relation)?;
+                }
+                let item = item_as_read(&mut relation, read.as_ref(), alias)?;
+                (relation, item)
+            }
+        };
+        Ok((relation, Item { schema: schema.filter(|_| alias.is_none()), hidden_name: alias.map(|_| own_name), ..item }))
+    }
+
+    /// The schema and the name of a relation, and the relation.
+    fn look_up_relation(&self, written: &ObjectName) -> Result<(Option<String>, String, Found<'a>)> {
+        let ((schema, name), catalog) = (split(written)?, self.catalog);
+        match (written.0.len(), idents(written).next()) {
+            (1, Some(ident)) => names::refuse_reserved(ident, &name)?,
+            (3, Some(database)) if fold(database) != catalog.own_name() => return Err(names::in_other_database(written)),
+            _ => {}
+        }
+        if let Some(read) = self.scope.text.reads.iter().find(|read| Some(&read.schema) == schema.as_ref() && read.name == name) {
+            let view = || catalog.views.get(&read.id).map(RelationDef::View);
+            let sequence = || catalog.sequences.get(&read.id).map(RelationDef::Sequence);
+            let def = catalog.tables.get(&read.id).map(RelationDef::Table).or_else(view).or_else(sequence);
+            return Ok((schema, name, Found::Defined(def.ok_or_else(|| names::missing_relation(written))?, Some(read.clone()))));
+        }
+        if schema.is_none()
+            && let Some(rows) = self.env.external_relation(None, &name)
+        {
+            return Ok((None, name, Found::External(Box::new(rows))));
+        }
+        let found = searched(self.env.search_path(), schema.as_deref()).find_map(|schema| Some((schema, self.relation_in(schema, &name)?)));
+        let (schema, found) = found.ok_or_else(|| names::missing_relation(written))?;
+        Ok((Some(schema.to_string()), name, found))
+    }
+
+    fn relation_in(&self, schema: &str, name: &str) -> Option<Found<'a>> {
+        let external = |schema: &str| self.env.external_relation(Some(schema), name).map(|found| Found::External(Box::new(found)));
+        let Some(id) = schema_named(self.catalog, schema) else { return external(schema) };
+        match find_relation(self.catalog, id, name) {
+            Some(def) => Some(Found::Defined(def, None)),
+            // The view of an extension has the extension's name, and PostgreSQL has it in the extension's schema.
+            None if self.catalog.extension(name) == Some(id) => external("pg_catalog"),
+            None => None,
+        }
+    }
+
+    fn open_external(&mut self, external: ExternalRelation, name: &str, alias: Option<&TableAlias>) -> Result<(Relation, Item)> {
+        let ExternalRelation { source, oid, mut columns } = external;
+        rename_columns(columns.iter_mut().map(|(name, _)| name).collect(), alias)?;
+        let mut relation = self.new_relation(name, columns, source);
+        let mut item = Item::of(&relation);
+        if let Source::System(_, catalog) = relation.source {
+            self.findings.system_catalogs.push((self.scope.text.role, catalog));
+            item.catalog_oid = Some(oid);
+            relation.columns.iter_mut().zip(1..).for_each(|(column, number)| self.set_origin(column, Some((oid, number))));
+        }
+        Ok((relation, item))
+    }
+
+    /// A relation of the catalog with today's columns, and its id there.
+    pub(super) fn defined_relation(&mut self, def: RelationDef<'_>, name: &str) -> (Relation, TableId) {
+        let (id, columns, source) = match def {
+            RelationDef::Table(def) => {
+                let table =
+                    Table { def: Defined(def.clone()), only: false, purpose: Purpose::Find, policy: None, lock: None, sample: None };
+                (
+                    def.id,
+                    def.columns.iter().map(|column| (column.name.clone(), Type::of_column(column, self.catalog))).collect(),
+                    Source::Table(table),
+                )
+            }
+            RelationDef::View(def) => {
+                let columns = def.columns.iter().map(|(name, ty)| (name.clone(), Type::of(*ty))).collect();
+                (def.id, columns, Source::View(Defined(def.clone()), None))
+            }
+            RelationDef::Sequence(def) => {
+                (def.id, SEQUENCE_COLUMNS.map(|(name, ty)| (name.to_string(), ty)).to_vec(), Source::Sequence(Defined(def.clone())))
+            }
+        };
+        let mut relation = self.new_relation(name, columns, source);
+        for hidden in HiddenColumn::ALL {
+            let part = if hidden == HiddenColumn::WholeRow { StoredPart::WholeRow } else { StoredPart::SystemColumn };
+            self.scope.ids[hidden.id(relation.id).0 as usize].stored = Some((id, part));
+        }
+        for (place, column) in relation.columns.iter_mut().enumerate() {
+            self.set_origin(column, Some((id.0, place as i16 + 1)));
+            self.scope.ids[column.id.0 as usize].stored = Some((id, StoredPart::Column(column_id(&relation.source, place))));
+        }
+        (relation, id)
+    }
+
+    /// Gives a view that is read its query, and a table its purpose and its policies.
+    fn expand_relation(&mut self, relation: &mut Relation) -> Result<()> {
+        let role = self.scope.text.role;
+        match &mut relation.source {
+            Source::Table(table) if role.is_none() => table.purpose = Purpose::Select,
+            Source::View(view, expanded) if self.options.expands => {
+                let query = self.view_query(&view.0)?;
+                relation.columns.iter_mut().zip(&query.columns).for_each(|(column, result)| column.ty = result.ty);
+                *expanded = Some(Box::new(query));
+            }
+            _ => {}
+        }
+        self.apply_policies(relation, PolicyCommand::Select, role)
+    }
+}
+
+/// A table's columns have ids, and those of other relations numbers.
+fn column_id(source: &Source, place: usize) -> ColumnId {
+    if let Source::Table(table) = source { table.def.columns[place].id } else { ColumnId(place as u32 + 1) }
+}
+
+/// The item of a relation under an alias. A stored text sees the columns that there were when it was written, under their names of then.
+pub(super) fn item_as_read(relation: &mut Relation, read: Option<&ViewRead>, alias: Option<&TableAlias>) -> Result<Item> {
+    let Some(mut known) = read.filter(|read| !read.columns.is_empty()).map(|read| read.columns.clone()) else {
+        rename_columns(relation.columns.iter_mut().map(|column| &mut column.name).collect(), alias)?;
+        return Ok(Item::of(relation));
+    };
+    rename_columns(known.iter_mut().map(|(_, name)| name).collect(), alias)?;
+    let mut columns = vec![];
+    for (then, (id, name)) in known.into_iter().enumerate() {
+        let Some(now) = (0..relation.columns.len()).find(|place| column_id(&relation.source, *place) == id) else { continue };
+        if alias.is_some_and(|alias| then < alias.columns.len()) {
+            relation.columns[now].name.clone_from(&name);
+        }
+        columns.push((name, relation.columns[now].expr()));
+    }
+    Ok(Item { columns, ..Item::of(relation) })
+}

@@ -1,0 +1,97 @@
+//! Operands and arguments that releases without a binder accepted and PostgreSQL refuses. In a stored text they get the explicit casts
+//! that give them their former meaning.
+
+use quire_types::SqlType;
+
+use crate::tree::{CastContext, Expr, ExprKind, Position};
+use crate::{Binder, Clause, Result, Type, builtins};
+
+/// A way in which those releases took a value for one of another type.
+#[derive(Clone, Copy)]
+enum Reading {
+    /// A number as another kind of number: `a_date + a_bigint`, `round(a_float, 2)`.
+    Number(Type),
+    /// A date as its days since 1970.
+    Days,
+    /// Any value as its text: `a_uuid = a_text`, `an_enum LIKE 'a%'`.
+    Text,
+    /// A string as an integer.
+    Parsed,
+}
+
+/// The readings in the order in which they are tried.
+const READINGS: [Reading; 6] = {
+    use Reading::*;
+    [Number(Type::NUMERIC), Number(Type::INT8), Number(Type::INT4), Days, Text, Parsed]
+};
+
+impl Binder<'_> {
+    /// The operator that a stored text means, for operands that no operator takes.
+    pub(crate) fn lenient_operator(&mut self, name: &str, operands: &[Expr], at: Position) -> Option<Expr> {
+        self.first_reading(operands, &mut |binder, operands| binder.operator(name, operands, at).ok())
+    }
+
+    /// The arguments that a stored text means, for a built-in function of which no overload takes the given ones.
+    pub(crate) fn lenient_arguments(&mut self, name: &str, args: &[Expr]) -> Option<Vec<Expr>> {
+        self.first_reading(args, &mut |binder, args| {
+            let takes = |wanted: &[Type]| {
+                wanted.len() == args.len() && args.iter().zip(wanted).all(|(arg, ty)| binder.can_coerce(arg.ty, *ty, CastContext::Implicit))
+            };
+            builtins::functions_named(name).iter().any(|function| takes(&function.arguments)).then_some(args)
+        })
+    }
+
+    /// The type that a stored text gives to values which have no common type: a number's beside strings, otherwise `text`.
+    pub(crate) fn lenient_common_type(&self, types: &[Type]) -> Option<Type> {
+        let number = types.iter().map(|ty| ty.base(self.catalog).plain()).find(|ty| ty.is_number());
+        self.options.is_stored.then(|| number.unwrap_or(Type::TEXT))
+    }
+
+    /// Binds a key of an index or of a partitioned table, as a value of the type that is stored with it.
+    pub fn stored_key(&mut self, sql: &str, held: SqlType) -> Result<Expr> {
+        let value = self.stored_expression(sql, Clause::IndexExpression)?;
+        let mut value = self.resolve_unknown(value)?;
+        if value.ty.sql_type(self.catalog) == Some(held) {
+            return Ok(value);
+        }
+        // Those releases gave a quotient the scale of its key's type, which can be more than PostgreSQL's.
+        if let (SqlType::Numeric { scale, .. }, ExprKind::Operator(operator, operands)) = (held, &mut value.kind)
+            && (operator.name, operator.result) == ("/", Type::NUMERIC)
+        {
+            operands[0] = self.cast(operands[0].take(), Type::numeric(1000, scale.into()))?;
+        }
+        self.cast(value, Type::of(held))
+    }
+
+    /// Applies each reading to one value at a time, the last first, and then to all, until `accept` takes the values.
+    fn first_reading<T>(&mut self, values: &[Expr], accept: &mut dyn FnMut(&mut Self, Vec<Expr>) -> Option<T>) -> Option<T> {
+        if !std::mem::take(&mut self.options.is_stored) {
+            return None;
+        }
+        let found = READINGS.into_iter().find_map(|reading| {
+            let read: Vec<Option<Expr>> = values.iter().map(|value| self.read_as(value, reading)).collect();
+            let single = (0..values.len()).rev().filter(|at| read[*at].is_some()).map(Some);
+            single.chain((read.iter().flatten().count() > 1).then_some(None)).find_map(|only| {
+                let chosen = |at: usize| read[at].as_ref().filter(|_| only.is_none_or(|only| only == at)).unwrap_or(&values[at]).clone();
+                accept(self, (0..values.len()).map(chosen).collect())
+            })
+        });
+        self.options.is_stored = true;
+        found
+    }
+
+    fn read_as(&mut self, value: &Expr, reading: Reading) -> Option<Expr> {
+        let ty = value.ty.base(self.catalog).plain();
+        let target = match reading {
+            Reading::Number(target) if ty.is_number() => target,
+            Reading::Days if ty == Type::DATE => {
+                return self.operator("-", vec![value.clone(), Expr::text("1970-01-01", ty)], value.at).ok();
+            }
+            Reading::Text if ty.element(self.catalog).is_some() => Type::TEXT_ARRAY,
+            Reading::Text => Type::TEXT,
+            Reading::Parsed if ty.category(self.catalog) == b'S' => Type::INT4,
+            _ => return None,
+        };
+        if target == ty { None } else { self.cast(value.clone(), target).ok() }
+    }
+}

@@ -1,0 +1,119 @@
+//! Bound statements. Each column is an id, and each expression has a type and a position.
+//!
+//! Two trees are equal if they mean the same under the same definitions: positions do not count, and definitions count by identity.
+
+mod change;
+mod equality;
+mod expr;
+mod query;
+pub mod walk;
+
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
+use std::sync::Arc;
+
+pub use change::*;
+pub use expr::*;
+pub use query::*;
+use sqlparser::tokenizer::Span;
+
+use crate::{SqlError, Type};
+
+/// A query, or a statement that changes rows.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Statement {
+    Query(Box<Query>),
+    Change(Box<Change>),
+}
+
+impl Statement {
+    /// The result's columns; `None` for a change without RETURNING.
+    pub fn columns(&self) -> Option<&[Column]> {
+        match self {
+            Statement::Query(query) => Some(&query.columns),
+            Statement::Change(change) => change.columns(),
+        }
+    }
+}
+
+/// Identifies a column, a relation or a WITH query within one statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Id(pub u32);
+
+/// A column of a relation or of a result.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Column {
+    pub id: Id,
+    pub name: String,
+    pub ty: Type,
+    /// The oid of the table or view that has the column, and the column's number there, from 1. Clients are told both.
+    pub origin: Option<(u32, i16)>,
+}
+
+impl Column {
+    /// A reference to the column.
+    pub fn expr(&self) -> Expr {
+        Expr::column(self.id, self.ty)
+    }
+}
+
+/// A place in the statement's text, from 1. Line 0 is nowhere. All positions are equal.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub struct Position {
+    pub line: u32,
+    pub column: u32,
+}
+
+impl Position {
+    /// Gives an error this position, unless the error has one.
+    pub fn locate(self, error: SqlError) -> SqlError {
+        error.or_at_place(self.line.into(), self.column.into())
+    }
+
+    /// An error at this position.
+    pub fn error(self, code: &'static str, message: impl Into<String>) -> SqlError {
+        self.locate(SqlError::new(code, message))
+    }
+}
+
+impl From<Span> for Position {
+    fn from(span: Span) -> Position {
+        Position { line: span.start.line as u32, column: span.start.column as u32 }
+    }
+}
+
+impl PartialEq for Position {
+    fn eq(&self, _: &Position) -> bool {
+        true
+    }
+}
+
+impl Hash for Position {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// One version of a definition in the catalog.
+#[derive(Clone, Debug)]
+pub struct Defined<T>(pub Arc<T>);
+
+impl<T> Deref for Defined<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> PartialEq for Defined<T> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl<T> Eq for Defined<T> {}
+
+impl<T> Hash for Defined<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        Arc::as_ptr(&self.0).hash(state);
+    }
+}

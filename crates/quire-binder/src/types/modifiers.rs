@@ -1,0 +1,147 @@
+//! Type modifiers in PostgreSQL's encoding, which clients see.
+
+use crate::{Result, SqlError, Type};
+
+/// PostgreSQL adds the size of a value's header to the modifiers of strings and numerics.
+const HEADER: i32 = 4;
+/// PostgreSQL's limit for `varchar(n)` and `char(n)`.
+const CHARACTERS_MAX: i64 = 10_485_760;
+/// PostgreSQL's limit for the precision and the scale of `numeric(p, s)`.
+const DIGITS_MAX: i64 = 1000;
+/// Times have microseconds.
+const SECOND_DIGITS_MAX: u8 = 6;
+/// The upper half of the modifier of an interval that has all fields.
+const ALL_FIELDS: i32 = 0x7FFF;
+/// The lower half of the modifier of an interval that has all digits.
+const ALL_DIGITS: i32 = 0xFFFF;
+
+/// A field of `interval day to second` and its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum IntervalField {
+    Year,
+    Month,
+    Day,
+    Hour,
+    Minute,
+    Second,
+}
+
+/// The first and last fields that an interval type can have. Columns store a place in this list.
+const FIELD_RANGES: [(IntervalField, IntervalField); 13] = {
+    use IntervalField::{Day as D, Hour as H, Minute as M, Month as O, Second as S, Year as Y};
+    [(Y, Y), (O, O), (D, D), (H, H), (M, M), (S, S), (Y, O), (D, H), (D, M), (D, S), (H, M), (H, S), (M, S)]
+};
+
+impl IntervalField {
+    const ALL: [IntervalField; 6] = [Self::Year, Self::Month, Self::Day, Self::Hour, Self::Minute, Self::Second];
+
+    /// The name in lower case, as `date_trunc` takes it.
+    pub fn name(self) -> &'static str {
+        ["year", "month", "day", "hour", "minute", "second"][self as usize]
+    }
+
+    pub(crate) fn named(name: &str) -> Option<IntervalField> {
+        IntervalField::ALL.into_iter().find(|field| field.name().eq_ignore_ascii_case(name))
+    }
+
+    fn bit(self) -> i32 {
+        1 << [2, 1, 3, 10, 11, 12][self as usize]
+    }
+}
+
+impl Type {
+    pub fn numeric(precision: u16, scale: i16) -> Type {
+        Type::NUMERIC.with_modifier((i32::from(precision) << 16 | i32::from(scale) & 0x7FF) + HEADER)
+    }
+
+    /// The precision and the scale of `numeric(p, s)`.
+    pub fn digits(self) -> Option<(u16, i16)> {
+        let packed = self.modifier - HEADER;
+        (self.is(Type::NUMERIC) && packed >= 0).then_some(((packed >> 16) as u16, (((packed & 0x7FF) ^ 1024) - 1024) as i16))
+    }
+
+    pub(super) fn with_length(self, length: u32) -> Type {
+        self.with_modifier(length as i32 + if matches!(self, Type::BIT | Type::VARBIT) { 0 } else { HEADER })
+    }
+
+    /// The `n` of `varchar(n)`, `char(n)`, `bit(n)` and `bit varying(n)`.
+    pub fn length(self) -> Option<u32> {
+        match self.plain() {
+            Type::VARCHAR | Type::BPCHAR => u32::try_from(self.modifier - HEADER).ok(),
+            Type::BIT | Type::VARBIT => u32::try_from(self.modifier).ok(),
+            _ => None,
+        }
+    }
+
+    /// The time, timestamp or interval with so many digits of a second.
+    pub fn with_second_digits(self, digits: u8) -> Type {
+        let fields = if self.is(Type::INTERVAL) { self.modifier & ALL_FIELDS << 16 } else { 0 };
+        self.with_modifier(fields | i32::from(digits.min(SECOND_DIGITS_MAX)))
+    }
+
+    /// The `p` of `timestamp(p)`, `time(p)` and `interval(p)`.
+    pub fn second_digits(self) -> Option<u8> {
+        u8::try_from(self.modifier & ALL_DIGITS).ok().filter(|_| self.has_seconds())
+    }
+
+    fn has_seconds(self) -> bool {
+        matches!(self.plain(), Type::TIME | Type::TIMETZ | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL)
+    }
+
+    /// `interval first to last`
+    pub fn interval(first: IntervalField, last: IntervalField) -> Type {
+        let fields: i32 = IntervalField::ALL.into_iter().filter(|field| (first..=last).contains(field)).map(IntervalField::bit).sum();
+        Type::INTERVAL.with_modifier(fields << 16 | ALL_DIGITS)
+    }
+
+    /// The first and the last field of an interval that is restricted to some.
+    pub fn interval_fields(self) -> Option<(IntervalField, IntervalField)> {
+        let bits = Some(self.modifier >> 16 & ALL_FIELDS).filter(|bits| self.is(Type::INTERVAL) && *bits != ALL_FIELDS)?;
+        let mut fields = IntervalField::ALL.into_iter().filter(|field| bits & field.bit() != 0);
+        let first = fields.next()?;
+        Some((first, fields.next_back().unwrap_or(first)))
+    }
+
+    /// The modifier of a time or an interval in the byte that a column has for it. The low three bits are the digits of a second, or
+    /// all set; the others are 0, or one more than the place of an interval's fields in [`FIELD_RANGES`].
+    pub fn column_digits(self) -> Option<u8> {
+        match FIELD_RANGES.iter().position(|fields| Some(*fields) == self.interval_fields()) {
+            Some(place) => Some((place as u8 + 1) << 3 | self.second_digits().unwrap_or(7)),
+            None => self.second_digits(),
+        }
+    }
+
+    /// The inverse of [`Type::column_digits`].
+    pub fn with_column_digits(self, packed: u8) -> Type {
+        let fields = usize::from(packed >> 3).checked_sub(1).and_then(|place| FIELD_RANGES.get(place));
+        let ty = fields.map_or(self, |(first, last)| Type::interval(*first, *last));
+        if packed & 7 == 7 { ty } else { ty.with_second_digits(packed & 7) }
+    }
+
+    /// Applies the numbers that stand in parentheses behind the type's name.
+    pub(crate) fn modified(self, name: &str, numbers: &[i64]) -> Result<Type> {
+        let invalid = |message: String| Err(SqlError::new("22023", message));
+        let with_length = |name: &str, length: i64, max: i64| match length {
+            ..1 => invalid(format!("length for type {name} must be at least 1")),
+            _ if length > max => invalid(format!("length for type {name} cannot exceed {max}")),
+            _ => Ok(self.with_length(length as u32)),
+        };
+        match (self.plain(), numbers) {
+            (_, []) => Ok(self),
+            (Type::VARCHAR, &[length]) => with_length(name, length, CHARACTERS_MAX),
+            (Type::BPCHAR, &[length]) => with_length("char", length, CHARACTERS_MAX),
+            (Type::BIT | Type::VARBIT, &[length]) => with_length(name, length, 8 * CHARACTERS_MAX),
+            (Type::NUMERIC, &[precision]) => self.modified(name, &[precision, 0]),
+            (Type::NUMERIC, &[precision, _]) if !(1..=DIGITS_MAX).contains(&precision) => {
+                invalid(format!("NUMERIC precision {precision} must be between 1 and {DIGITS_MAX}"))
+            }
+            (Type::NUMERIC, &[_, scale]) if !(-DIGITS_MAX..=DIGITS_MAX).contains(&scale) => {
+                invalid(format!("NUMERIC scale {scale} must be between -{DIGITS_MAX} and {DIGITS_MAX}"))
+            }
+            (Type::NUMERIC, &[precision, scale]) => Ok(Type::numeric(precision as u16, scale as i16)),
+            (_, &[digits]) if digits >= 0 && self.has_seconds() => Ok(self.with_second_digits(u8::try_from(digits).unwrap_or(u8::MAX))),
+            (Type::VARCHAR | Type::BPCHAR | Type::BIT | Type::VARBIT | Type::NUMERIC, _) => invalid("invalid type modifier".into()),
+            _ => Err(SqlError::syntax(format!("type modifier is not allowed for type \"{name}\""))),
+        }
+    }
+}

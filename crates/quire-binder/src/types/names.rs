@@ -1,0 +1,86 @@
+//! The names by which types are shown.
+
+use quire_error::quoted;
+use quire_types::{Catalog, SchemaId, TypeId};
+
+use crate::builtins::type_info;
+use crate::{Binder, Type};
+
+impl Type {
+    /// The name without schema and modifier: `character varying[]`.
+    pub fn name(self, catalog: &Catalog) -> String {
+        self.plain().spelled(catalog, None, false)
+    }
+
+    /// The name without modifier, with the schema if the search path does not find the type: `format_type(oid, NULL)`.
+    pub fn visible_name(self, catalog: &Catalog, path: &[String]) -> String {
+        self.plain().spelled(catalog, Some(path), false)
+    }
+
+    /// The name that reads back as this type and modifier under a search path: `format_type(oid, modifier)`.
+    pub fn full_name(self, catalog: &Catalog, path: &[String]) -> String {
+        self.spelled(catalog, Some(path), true)
+    }
+
+    /// The schema and the name of the relation whose rows are of this type.
+    pub(super) fn relation(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
+        let id = TypeId(self.oid).relation()?;
+        let table = catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str()));
+        table.or_else(|| catalog.views.get(&id).map(|view| (view.schema, view.name.as_str())))
+    }
+
+    /// The schema and the name of a type of a user or an extension that is no array.
+    pub(crate) fn schema_and_name(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
+        match self.extension() {
+            Some(name) => Some((catalog.extension(name)?, name)),
+            None => self.definition(catalog).map(|def| (def.schema, def.name.as_str())).or_else(|| self.relation(catalog)),
+        }
+    }
+
+    fn spelled(self, catalog: &Catalog, path: Option<&[String]>, is_exact: bool) -> String {
+        if let Some(element) = self.element(catalog).filter(|element| element.array(catalog) == Some(self)) {
+            return element.spelled(catalog, path, is_exact) + "[]";
+        }
+        let Some((schema, name)) = self.schema_and_name(catalog) else { return self.builtin_name(is_exact) };
+        let is_hidden = path.is_some_and(|path| Type::find(catalog, path, None, name) != Some(self));
+        match catalog.schemas.get(&schema).filter(|_| is_hidden) {
+            Some(schema) => format!("{}.{}", quoted(&schema.name), quoted(name)),
+            None => quoted(name),
+        }
+    }
+
+    fn builtin_name(self, is_exact: bool) -> String {
+        let size = self.length().or(self.second_digits().map(u32::from)).map(|size| format!("({size})")).unwrap_or_default();
+        match self.plain() {
+            Type::BOOL => "boolean".into(),
+            Type::INT2 => "smallint".into(),
+            Type::INT4 => "integer".into(),
+            Type::INT8 => "bigint".into(),
+            Type::FLOAT4 => "real".into(),
+            Type::FLOAT8 => "double precision".into(),
+            Type::NUMERIC => self.digits().map_or("numeric".into(), |(precision, scale)| format!("numeric({precision},{scale})")),
+            // The keywords alone would mean a length of 1.
+            Type::BPCHAR if !is_exact || !size.is_empty() => format!("character{size}"),
+            Type::BIT if !is_exact || !size.is_empty() => format!("bit{size}"),
+            Type::VARCHAR => format!("character varying{size}"),
+            Type::VARBIT => format!("bit varying{size}"),
+            Type::TIME => format!("time{size} without time zone"),
+            Type::TIMETZ => format!("time{size} with time zone"),
+            Type::TIMESTAMP => format!("timestamp{size} without time zone"),
+            Type::TIMESTAMPTZ => format!("timestamp{size} with time zone"),
+            Type::INTERVAL => match self.interval_fields() {
+                None => format!("interval{size}"),
+                Some((first, last)) if first == last => format!("interval {}{size}", first.name()),
+                Some((first, last)) => format!("interval {} to {}{size}", first.name(), last.name()),
+            },
+            _ => type_info(self.oid).map_or("???".into(), |info| quoted(info.name)),
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// A type's name for a message.
+    pub fn shown(&self, ty: Type) -> String {
+        ty.visible_name(self.catalog, self.env.search_path())
+    }
+}

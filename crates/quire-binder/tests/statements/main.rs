@@ -1,0 +1,37 @@
+//! Binds the statements of `statements.txt` without a server, and compares with the answers that `record.py` got from PostgreSQL.
+
+mod database;
+
+use database::Database;
+use quire_binder::{Binder, Environment, Options, Result};
+
+#[test]
+fn statements_get_the_types_and_errors_of_postgresql() {
+    let (mut database, mut differences) = (Database::new(), vec![]);
+    let mut lines = include_str!("statements.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    while let Some(sql) = lines.next() {
+        if sql.starts_with("CREATE") {
+            database.define(sql);
+            continue;
+        }
+        let expected = lines.next().expect("each statement has an answer").trim();
+        let answer = described(&database, sql).unwrap_or_else(|error| {
+            let error = error.located_in(sql);
+            format!("{} at {}: {}", error.code, error.position.unwrap_or(0), error.message)
+        });
+        if answer != expected {
+            differences.push(format!("{sql}\n    PostgreSQL: {expected}\n    the binder: {answer}"));
+        }
+    }
+    assert!(differences.is_empty(), "\n{}", differences.join("\n"));
+}
+
+/// The result's columns, then the parameters. The protocol describes a column of a domain by the base type.
+fn described(database: &Database, sql: &str) -> Result<String> {
+    let (catalog, path) = (database.catalog(), database.search_path());
+    let mut binder = Binder::new(database, Options { infers_parameters: true, ..Options::default() }, vec![]);
+    let statement = binder.statement(&database.parse_statements(sql)?[0])?;
+    let columns = statement.columns().into_iter().flatten().map(|column| (column.name.clone(), column.ty.base(catalog)));
+    let parameters = binder.finish().parameters.into_iter().enumerate().map(|(place, ty)| (format!("${}", place + 1), ty));
+    Ok(columns.chain(parameters).map(|(name, ty)| format!("{name} {}", ty.full_name(catalog, path))).collect::<Vec<_>>().join("; "))
+}

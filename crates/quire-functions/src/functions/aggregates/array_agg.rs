@@ -1,0 +1,275 @@
+//! `array_agg`: of arrays it makes one with a dimension more, where the planner's would be a list of lists.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::functions_aggregate::array_agg::array_agg_udaf;
+use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::utils::AggregateOrderSensitivity;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
+use quire_types::SqlType;
+
+use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
+use crate::SqlError;
+use crate::functions::arrays::making::stack;
+use crate::functions::base::native::sql_error;
+use crate::values::{Arrays, Shape};
+
+const ONCE: &str = "quire_array_agg_once";
+
+pub(crate) fn array_agg() -> AggregateUDF {
+    AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "array_agg" })
+}
+
+/// The same, with one of the rows that are equal in its ORDER BY: DISTINCT of values that compare by keys, or have become something else.
+pub fn array_agg_once() -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: ONCE }))
+}
+
+/// `array_agg` for a reader that does not care about the order of the items. The planner keeps no order of rows for it.
+pub fn array_agg_unordered() -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "quire_array_agg_unordered" }))
+}
+
+/// The function's accumulator. The planner turns an aggregate round to use the order that rows have; with DISTINCT the values are sorted
+/// at the end, and would stay turned.
+pub(crate) fn in_asked_order(function: &AggregateUDF, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+    if !(args.is_distinct && args.is_reversed) {
+        return function.accumulator(args);
+    }
+    let order: Vec<_> = args.order_bys.iter().map(|key| key.reverse()).collect();
+    function.accumulator(AccumulatorArgs { order_bys: &order, is_reversed: false, ..args })
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct ArrayAgg {
+    function: Arc<AggregateUDF>,
+    name: &'static str,
+}
+
+impl ArrayAgg {
+    fn in_order(&self, args: &AccumulatorArgs) -> Result<Option<InOrder>> {
+        match (is_ordered(args), self.name == ONCE) {
+            (true, true) => InOrder::once(args).map(Some),
+            (true, false) => InOrder::new(args, None).map(Some),
+            (false, true) => Err(sql_error(SqlError::internal("different rows are told by their order"))),
+            (false, false) => Ok(None),
+        }
+    }
+}
+
+impl AggregateUDFImpl for ArrayAgg {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        self.function.signature()
+    }
+
+    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
+        match given {
+            [arrays @ DataType::List(_)] => Ok(arrays.clone()),
+            _ => self.function.return_type(given),
+        }
+    }
+
+    /// Of what type texts are only their field says, and so must that of their array.
+    fn return_field(&self, given: &[FieldRef]) -> Result<FieldRef> {
+        let types: Vec<DataType> = given.iter().map(|field| field.data_type().clone()).collect();
+        let plain = Field::new(self.name(), self.return_type(&types)?, true);
+        let item = given.first().and_then(|field| SqlType::of_field(field)).map(|ty| ty.element().unwrap_or(ty));
+        let noted = item.filter(|ty| ty.is_noted_in_arrays()).map(|ty| ty.array().field(self.name(), true));
+        Ok(Arc::new(noted.filter(|noted| noted.data_type() == plain.data_type()).unwrap_or(plain)))
+    }
+
+    fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        gathered_in_order::state_fields(&args).map_or_else(|| self.function.state_fields(args), Ok)
+    }
+
+    fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        if let Some(rows) = self.in_order(&args)? {
+            return Ok(Box::new(Gathering { size: Size::default(), inner: Box::new(OneGroup::of(rows)) }));
+        }
+        Ok(Box::new(Gathering { size: Size::default(), inner: in_asked_order(&self.function, args)? }))
+    }
+
+    fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        Ok(Box::new(Gathering { size: Size::default(), inner: self.function.create_sliding_accumulator(args)? }))
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
+        is_ordered(&args) || self.function.groups_accumulator_supported(args)
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        let inner = if let Some(rows) = self.in_order(&args)? { Box::new(rows) } else { self.function.create_groups_accumulator(args)? };
+        Ok(Box::new(GatheringGroups { size: Size::default(), inner }))
+    }
+
+    /// Its accumulators sort: nobody has to before them.
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        AggregateOrderSensitivity::Beneficial
+    }
+
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
+    }
+
+    fn reverse_expr(&self) -> ReversedUDAF {
+        match self.function.reverse_udf() {
+            ReversedUDAF::Reversed(function) => {
+                ReversedUDAF::Reversed(Arc::new(AggregateUDF::from(ArrayAgg { function, name: self.name })))
+            }
+            other => other,
+        }
+    }
+
+    fn supports_null_handling_clause(&self) -> bool {
+        self.function.supports_null_handling_clause()
+    }
+}
+
+/// An accumulator's memory, which is asked for after each batch. DataFusion's accumulators look at all their batches to measure it, so they
+/// are measured only when they may have grown by an eighth.
+#[derive(Debug, Default)]
+struct Size {
+    measured: AtomicUsize,
+    added: AtomicUsize,
+}
+
+impl Size {
+    fn add(&mut self, values: &[ArrayRef]) {
+        *self.added.get_mut() += values.iter().map(|column| column.get_array_memory_size()).sum::<usize>();
+    }
+
+    fn get(&self, measure: impl FnOnce() -> usize) -> usize {
+        if 8 * self.added.load(Relaxed) >= self.measured.load(Relaxed) {
+            self.measured.store(measure(), Relaxed);
+            self.added.store(0, Relaxed);
+        }
+        self.measured.load(Relaxed) + self.added.load(Relaxed)
+    }
+}
+
+#[derive(Debug)]
+struct Gathering {
+    size: Size,
+    inner: Box<dyn Accumulator>,
+}
+
+impl Accumulator for Gathering {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        self.size.add(values);
+        self.inner.update_batch(values)
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        Ok(match self.inner.evaluate()? {
+            ScalarValue::List(lists) => ScalarValue::List(Arc::new(whole(&lists)?)),
+            other => other,
+        })
+    }
+
+    fn size(&self) -> usize {
+        self.size.get(|| self.inner.size())
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        self.inner.state()
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        self.size.add(states);
+        self.inner.merge_batch(states)
+    }
+
+    fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        self.inner.retract_batch(values)
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        self.inner.supports_retract_batch()
+    }
+}
+
+struct GatheringGroups {
+    size: Size,
+    inner: Box<dyn GroupsAccumulator>,
+}
+
+impl GroupsAccumulator for GatheringGroups {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        group_indices: &[usize],
+        opt_filter: Option<&BooleanArray>,
+        total_num_groups: usize,
+    ) -> Result<()> {
+        self.size.add(values);
+        self.inner.update_batch(values, group_indices, opt_filter, total_num_groups)
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
+        self.size = Size::default();
+        Ok(Arc::new(whole(self.inner.evaluate(emit_to)?.as_list::<i32>())?))
+    }
+
+    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
+        self.size = Size::default();
+        self.inner.state(emit_to)
+    }
+
+    fn merge_batch(&mut self, values: &[ArrayRef], group_indices: &[usize], total_num_groups: usize) -> Result<()> {
+        self.size.add(values);
+        self.inner.merge_batch(values, group_indices, total_num_groups)
+    }
+
+    fn convert_to_state(&self, values: &[ArrayRef], opt_filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
+        self.inner.convert_to_state(values, opt_filter)
+    }
+
+    fn size(&self) -> usize {
+        self.size.get(|| self.inner.size())
+    }
+}
+
+/// Gathered values as arrays.
+fn whole(gathered: &ListArray) -> Result<ListArray> {
+    let Some(inner) = gathered.values().as_list_opt::<i32>() else { return Ok(Arrays::new(gathered.clone(), None).kept()) };
+    let inner = Arrays::of(inner);
+    let mut shapes = Vec::with_capacity(gathered.len());
+    for row in 0..gathered.len() {
+        let (from, to) = (gathered.value_offsets()[row] as usize, gathered.value_offsets()[row + 1] as usize);
+        let shape = if gathered.is_valid(row) { stacked(&inner, from, to).map_err(sql_error)? } else { Shape::default() };
+        shapes.push(shape);
+    }
+    // Each of the arrays has items, so that theirs come one after the other.
+    let ends = gathered.value_offsets().iter().map(|end| inner.lists.value_offsets()[*end as usize]);
+    let DataType::List(item) = inner.lists.data_type() else { return Err(sql_error(SqlError::internal("arrays are lists"))) };
+    let offsets = arrow::buffer::OffsetBuffer::new(ends.collect());
+    let lists = ListArray::try_new(item.clone(), offsets, inner.lists.values().clone(), gathered.nulls().cloned())?;
+    Ok(Arrays::new(lists, Some(shapes)).kept())
+}
+
+/// The shape of an array of these arrays, which are all alike.
+fn stacked(arrays: &Arrays, from: usize, to: usize) -> std::result::Result<Shape, SqlError> {
+    let first = arrays.shape(from);
+    for row in from..to {
+        if arrays.lists.is_null(row) {
+            return Err(SqlError::new("22004", "cannot accumulate null arrays"));
+        }
+        let shape = arrays.shape(row);
+        if shape.items() == 0 {
+            return Err(SqlError::new("2202E", "cannot accumulate empty arrays"));
+        }
+        if shape != first {
+            return Err(SqlError::new("2202E", "cannot accumulate arrays of different dimensionality"));
+        }
+    }
+    stack(first, to - from)
+}

@@ -1,0 +1,225 @@
+//! Ordered-set aggregates, as functions of the array of their values: `percentile_cont`, `percentile_disc`, `mode`.
+//!
+//! Each function has two variants. One takes the values sorted, by whatever their type compares by. The other takes them unsorted, with a last
+//! argument that says whether the order is descending, and [selects](super::selection) among them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt64Array, make_comparator};
+use arrow::buffer::OffsetBuffer;
+use arrow::compute::{SortOptions, interleave, take};
+use arrow::datatypes::{DataType, Field, Float64Type, IntervalMonthDayNanoType};
+use datafusion::common::Result;
+use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_types::SqlType;
+
+use super::selection::{Keys, Order, Ranked};
+use crate::SqlError;
+use crate::functions::arrays::items::{arrays_of, item_of, values_as};
+use crate::functions::base::column_builders::{float8s, intervals};
+use crate::functions::base::native::{Call, plain, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::comparison::canonical::{as_compared, has_twins};
+use crate::functions::datetime::calendar::out_of_range;
+use crate::functions::datetime::intervals::INTERVAL;
+use crate::values::Arrays;
+use crate::values::interval::scale;
+
+use Kind::{Array as AnyArray, Bool, Float8};
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    vec![
+        Function::udf(
+            "quire_percentile_cont",
+            vec![form(&[AnyArray, Float8], Gives::By(point), continuous), form(&[AnyArray, AnyArray], Gives::By(points), continuous)],
+        ),
+        Function::udf(
+            "quire_percentile_disc",
+            vec![form(&[AnyArray, Float8], Gives::By(item), discrete), form(&[AnyArray, AnyArray], Gives::By(items), discrete)],
+        ),
+        Function::udf("quire_mode", vec![form(&[AnyArray], Gives::By(item), mode)]),
+    ]
+}
+
+pub(crate) fn of_unsorted() -> [ScalarUDF; 3] {
+    [
+        Function::udf(
+            "quire_percentile_cont_unsorted",
+            vec![
+                form(&[AnyArray, Float8, Bool], Gives::By(point), continuous),
+                form(&[AnyArray, AnyArray, Bool], Gives::By(points), continuous),
+            ],
+        ),
+        Function::udf(
+            "quire_percentile_disc_unsorted",
+            vec![form(&[AnyArray, Float8, Bool], Gives::By(item), discrete), form(&[AnyArray, AnyArray, Bool], Gives::By(items), discrete)],
+        ),
+        Function::udf("quire_mode_unsorted", vec![form(&[AnyArray, Bool], Gives::By(item), counted_mode)]),
+    ]
+}
+
+fn item(args: &ReturnFieldArgs) -> Result<Field> {
+    if let Some(ty) = SqlType::of_field(&args.arg_fields[0]).and_then(SqlType::element).filter(|ty| ty.is_noted_in_arrays()) {
+        return Ok(ty.field("", true));
+    }
+    match args.arg_fields[0].data_type() {
+        DataType::List(item) => plain(item.data_type().clone()),
+        other => plain(other.clone()),
+    }
+}
+
+/// What lies between two values: an interval, or a number in double precision.
+fn point(args: &ReturnFieldArgs) -> Result<Field> {
+    plain(if item_of(args.arg_fields[0].data_type()) == Some(&INTERVAL) { INTERVAL } else { DataType::Float64 })
+}
+
+fn points(args: &ReturnFieldArgs) -> Result<Field> {
+    Ok(Field::new_list("", point(args)?.with_name("item").with_nullable(true), true))
+}
+
+fn items(args: &ReturnFieldArgs) -> Result<Field> {
+    Ok(args.arg_fields[0].as_ref().clone().with_nullable(true))
+}
+
+/// The places of a row's items.
+fn span(lists: &ListArray, row: usize) -> Range<usize> {
+    let start = lists.value_offsets()[row] as usize;
+    start..start + if lists.is_null(row) { 0 } else { lists.value_length(row) as usize }
+}
+
+/// The places of a row's values, NULLs left out.
+fn places(lists: &ListArray, row: usize) -> Vec<usize> {
+    match lists.values().nulls() {
+        Some(nulls) => span(lists, row).filter(|place| nulls.is_valid(*place)).collect(),
+        None => span(lists, row).collect(),
+    }
+}
+
+/// The keys of unsorted values, counted in the call's memory.
+fn keys_of(call: &Call, values: &ArrayRef) -> Result<Keys> {
+    let keys = Keys::of(values)?;
+    call.room.take(keys.size()).map_err(sql_error)?;
+    Ok(keys)
+}
+
+/// The answer to each fraction of each row, which has one of them or an array. It is `None` for NULL, and for a row without values.
+fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked, f64) -> T) -> Result<Vec<Option<T>>> {
+    let keys = (call.arrays.len() > 2).then(|| keys_of(call, lists.values())).transpose()?;
+    let several = several(call)?;
+    let fractions = values_as(several.as_ref().map_or(&call.arrays[1], |several| several.lists.values()), &DataType::Float64, call.home)?;
+    let fractions = fractions.as_primitive::<Float64Type>();
+    let mut answers = vec![];
+    for row in call.each_row() {
+        let row = row?;
+        let order = keys.as_ref().map(|keys| Order { keys, is_descending: call.truth(2).value(row) });
+        let mut ranked = Ranked::new(places(lists, row), order);
+        for at in several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row)) {
+            let fraction = fractions.is_valid(at).then(|| fractions.value(at));
+            if let Some(fraction) = fraction.filter(|fraction| !(0.0..=1.0).contains(fraction)) {
+                return Err(sql_error(SqlError::new("22003", format!("percentile value {fraction} is not between 0 and 1"))));
+            }
+            answers.push(fraction.filter(|_| ranked.count() > 0).map(|fraction| answer(&mut ranked, fraction)));
+        }
+    }
+    Ok(answers)
+}
+
+/// The arrays of fractions, if a call has such.
+fn several(call: &Call) -> Result<Option<Arrays>> {
+    item_of(call.arrays[1].data_type()).map(|_| arrays_of(&call.arrays[1])).transpose()
+}
+
+/// The answers, arranged as the fractions are.
+fn arranged(call: &Call, lists: &ListArray, answers: ArrayRef) -> Result<ArrayRef> {
+    let (Some(fractions), DataType::List(item)) = (several(call)?, call.returns.data_type()) else { return Ok(answers) };
+    let offsets = OffsetBuffer::from_lengths((0..call.rows).map(|row| span(&fractions.lists, row).len()));
+    let has_answers = |row: usize| fractions.lists.is_valid(row) && span(lists, row).any(|at| lists.values().is_valid(at));
+    let made = ListArray::try_new(item.clone(), offsets, answers, Some((0..call.rows).map(has_answers).collect()))?;
+    Ok(Arc::new(fractions.with_lists(made).kept()))
+}
+
+fn continuous(call: &Call) -> Result<ArrayRef> {
+    let lists = &arrays_of(&call.arrays[0])?.lists;
+    let between = each_fraction(call, lists, |ranked, fraction| {
+        let at = fraction * (ranked.count() - 1) as f64;
+        (ranked.at(at.floor() as usize), ranked.at(at.ceil() as usize), at - at.floor())
+    })?;
+    let answers = if let Some(spans) = lists.values().as_primitive_opt::<IntervalMonthDayNanoType>() {
+        let span = |(low, high, part): (usize, usize, f64)| {
+            let (low, high) = (spans.value(low), spans.value(high));
+            let found = high.checked_sub(low).and_then(|way| scale(way, |length| length * part)).and_then(|way| low.checked_add(way));
+            found.ok_or_else(|| out_of_range(SqlType::Interval))
+        };
+        intervals(between.into_iter().map(|between| between.map(span).transpose()))?
+    } else {
+        let floats = |values: &ArrayRef| values_as(values, &DataType::Float64, call.home);
+        // Any value that is no float is an error, also one that no fraction picks. Numbers of a fixed width all convert.
+        let values = if lists.value_type().is_numeric() { lists.values().clone() } else { floats(lists.values())? };
+        let places: Vec<u64> = between.iter().flatten().flat_map(|(low, high, _)| [*low as u64, *high as u64]).collect();
+        let bounds = floats(&take(&values, &UInt64Array::from(places), None)?)?;
+        let mut bounds = bounds.as_primitive::<Float64Type>().values().as_chunks::<2>().0.iter();
+        let mut number =
+            |(_, _, part): (usize, usize, f64)| bounds.next().map(|&[low, high]| if low == high { low } else { low + part * (high - low) });
+        float8s(between.into_iter().map(|between| Ok(between.and_then(&mut number))))?
+    };
+    arranged(call, lists, answers)
+}
+
+/// One value of each row's list, or NULL.
+fn picked(lists: &ListArray, picks: Vec<Option<usize>>) -> Result<ArrayRef> {
+    let null = arrow::array::new_null_array(lists.values().data_type(), 1);
+    let picks: Vec<(usize, usize)> = picks.into_iter().map(|p| p.map_or((1, 0), |at| (0, at))).collect();
+    Ok(interleave(&[lists.values(), &null], &picks)?)
+}
+
+/// The values of each group. Arrays have become one of more dimensions, whose items are no answer.
+fn gathered(call: &Call, function: &str) -> Result<ListArray> {
+    let arrays = arrays_of(&call.arrays[0])?;
+    if arrays.are_plain() { Ok(arrays.lists) } else { Err(sql_error(SqlError::unsupported(format!("{function} of arrays")))) }
+}
+
+fn discrete(call: &Call) -> Result<ArrayRef> {
+    let lists = &gathered(call, "percentile_disc")?;
+    let picks = each_fraction(call, lists, |ranked, fraction| {
+        // The first value whose place among all is at or past the fraction.
+        let at = ((fraction * ranked.count() as f64).ceil() as usize).max(1);
+        ranked.at(at.min(ranked.count()) - 1)
+    })?;
+    arranged(call, lists, picked(lists, picks)?)
+}
+
+fn mode(call: &Call) -> Result<ArrayRef> {
+    let lists = &gathered(call, "mode")?;
+    let values = as_compared(lists.values())?;
+    let compare = make_comparator(&values, &values, SortOptions::default())?;
+    let mut picks = vec![];
+    for row in call.each_row() {
+        let row = row?;
+        let places = places(lists, row);
+        let (mut best, mut best_length) = (None, 0);
+        let mut run = 0;
+        for (i, place) in places.iter().enumerate() {
+            let same = i > 0 && compare(places[i - 1], *place).is_eq();
+            run = if same { run + 1 } else { 1 };
+            if run > best_length {
+                (best, best_length) = (Some(*place), run);
+            }
+        }
+        picks.push(best);
+    }
+    picked(lists, picks)
+}
+
+fn counted_mode(call: &Call) -> Result<ArrayRef> {
+    let lists = &gathered(call, "mode")?;
+    let keys = keys_of(call, lists.values())?;
+    let canonical = has_twins(&lists.value_type()).then(|| keys_of(call, &as_compared(lists.values())?)).transpose()?;
+    let mut picks = vec![];
+    for row in call.each_row() {
+        let row = row?;
+        let order = Order { keys: &keys, is_descending: call.truth(1).value(row) };
+        picks.push(order.most_frequent(&places(lists, row), canonical.as_ref().unwrap_or(&keys), call.room)?);
+    }
+    picked(lists, picks)
+}

@@ -1,0 +1,340 @@
+//! Variances and standard deviations: of integers and numerics exactly, and as numeric; of floats as floats.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Decimal256Array, Float64Array, Int64Array};
+use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Float64Type, Int64Type, i256};
+use dashu_int::IBig;
+use datafusion::common::{Result, ScalarValue};
+use datafusion::error::DataFusionError;
+use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use quire_kit::cancel;
+
+use super::distinct_rows;
+use crate::SqlError;
+use crate::functions::base::fold::{Fold, Rows, grouped, single};
+use crate::functions::base::native::{is_decimal, is_float, is_int, no_function, sql_error};
+use crate::values::exact::{Column, Exact, Short, Sum};
+
+/// Digits that a sum may have.
+const SUM_DIGITS: u8 = 76;
+
+/// Aggregates under all their names.
+pub(crate) fn udafs() -> Vec<AggregateUDF> {
+    let of = |name, root, sample| {
+        AggregateUDF::from(Variance { name, measure: Measure { root, sample }, signature: Signature::user_defined(Volatility::Immutable) })
+    };
+    vec![
+        of("var_samp", false, true),
+        of("variance", false, true),
+        of("var_pop", false, false),
+        of("stddev", true, true),
+        of("stddev_samp", true, true),
+        of("stddev_pop", true, false),
+    ]
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Variance {
+    name: &'static str,
+    measure: Measure,
+    signature: Signature,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Measure {
+    /// The square root of the variance.
+    root: bool,
+    /// Over one less than the number of values.
+    sample: bool,
+}
+
+impl AggregateUDFImpl for Variance {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+        match given {
+            [ty] if is_float(ty) => Ok(vec![DataType::Float64]),
+            [DataType::Decimal128(_, _) | DataType::LargeBinary] => Ok(given.to_vec()),
+            [ty] if is_decimal(ty) => Ok(vec![DataType::Decimal128(38, if let DataType::Decimal256(_, s) = ty { *s } else { 9 })]),
+            [ty] if is_int(ty) || *ty == DataType::Null => Ok(vec![DataType::Decimal128(20, 0)]),
+            _ => Err(no_function(self.name, given)),
+        }
+    }
+
+    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
+        Ok(if is_float(&given[0]) { DataType::Float64 } else { DataType::LargeBinary })
+    }
+
+    fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        let of_all = match args.expr_fields[0].data_type() {
+            DataType::Decimal128(_, scale) => single(OfDecimals { measure: self.measure, scale: *scale }),
+            DataType::LargeBinary => single(OfNumerics(self.measure)),
+            _ => single(OfFloats(self.measure)),
+        };
+        distinct_rows::accumulator(&args, of_all)
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        let of_all = match args.expr_fields[0].data_type() {
+            DataType::Decimal128(_, scale) => grouped(OfDecimals { measure: self.measure, scale: *scale }),
+            DataType::LargeBinary => grouped(OfNumerics(self.measure)),
+            _ => grouped(OfFloats(self.measure)),
+        };
+        distinct_rows::groups_accumulator(&args, of_all)
+    }
+
+    fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        if let Some(fields) = distinct_rows::state_fields(&args) {
+            return Ok(fields);
+        }
+        let field = |name: &str, ty| Field::new(format!("{}.{name}", args.name), ty, true).into();
+        Ok(match args.input_fields[0].data_type() {
+            DataType::Decimal128(_, _) => vec![
+                field("count", DataType::Int64),
+                field("sum", DataType::Decimal256(SUM_DIGITS, 0)),
+                field("squares", DataType::Decimal256(SUM_DIGITS, 0)),
+            ],
+            DataType::LargeBinary => {
+                vec![field("count", DataType::Int64), field("sum", DataType::LargeBinary), field("squares", DataType::LargeBinary)]
+            }
+            _ => vec![field("count", DataType::Float64), field("sum", DataType::Float64), field("deviations", DataType::Float64)],
+        })
+    }
+}
+
+fn overflow() -> DataFusionError {
+    sql_error(SqlError::new("22003", "value overflows numeric format"))
+}
+
+impl Measure {
+    /// Appends the result for `count` values. `short` has their sum and the sum of their squares if both fit; else `long` makes them.
+    fn push(self, column: &mut Column, count: i64, short: Option<(Short, Short)>, long: &dyn Fn() -> (Exact, Exact)) -> Result<()> {
+        let degrees = count - i64::from(self.sample);
+        if degrees <= 0 {
+            column.push_null();
+        } else if let Some(result) = short.and_then(|(sum, squares)| Short::variance(count, degrees, sum, squares, self.root)) {
+            column.push_short(result);
+        } else {
+            cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
+            let (sum, squares) = long();
+            column.push(&Exact::variance(count, degrees, &sum, &squares, self.root)).map_err(sql_error)?;
+        }
+        Ok(())
+    }
+}
+
+/// The number of values, their sum and the sum of their squares.
+#[derive(Debug, Default)]
+struct Moments<T> {
+    count: i64,
+    sum: T,
+    squares: T,
+}
+
+impl Moments<i256> {
+    #[inline]
+    fn add(&mut self, count: i64, sum: i256, squares: i256) -> Result<()> {
+        let (Some(sum), Some(squares)) = (self.sum.checked_add(sum), self.squares.checked_add(squares)) else { return Err(overflow()) };
+        *self = Moments { count: self.count + count, sum, squares };
+        Ok(())
+    }
+}
+
+#[inline]
+fn square(value: i128) -> i256 {
+    let (low, high) = value.unsigned_abs().carrying_mul(value.unsigned_abs(), 0);
+    i256::from_parts(low, high as i128)
+}
+
+/// Integers and numerics of one scale are added up unscaled.
+#[derive(Debug)]
+struct OfDecimals {
+    measure: Measure,
+    scale: i8,
+}
+
+impl Fold for OfDecimals {
+    type State = Moments<i256>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let unscaled = values[0].as_primitive::<Decimal128Type>().values();
+        rows.each(values[0].nulls(), |state, row| state.add(1, i256::from_i128(unscaled[row]), square(unscaled[row])))
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let counts = partial[0].as_primitive::<Int64Type>().values();
+        let (sums, squares) = (partial[1].as_primitive::<Decimal256Type>().values(), partial[2].as_primitive::<Decimal256Type>().values());
+        rows.each(partial[0].nulls(), |state, row| state.add(counts[row], sums[row], squares[row]))
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let wide = |part: fn(&Moments<i256>) -> i256| -> ArrayRef {
+            Arc::new(Decimal256Array::from_iter_values(states.iter().map(part)).with_data_type(DataType::Decimal256(SUM_DIGITS, 0)))
+        };
+        let counts: ArrayRef = Arc::new(Int64Array::from_iter_values(states.iter().map(|state| state.count)));
+        Ok(vec![counts, wide(|state| state.sum), wide(|state| state.squares)])
+    }
+
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let short = |sum: i256, scale: usize| sum.to_i128().map(|unscaled| Short { unscaled, scale });
+        let long = |sum: i256, scale: usize| Exact::new(IBig::from_le_bytes(&sum.to_le_bytes()), scale);
+        let (mut column, scale) = (Column::with_capacity(states.len()), self.scale.max(0) as usize);
+        for &Moments { count, sum, squares } in states {
+            let shorts = short(sum, scale).zip(short(squares, 2 * scale));
+            self.measure.push(&mut column, count, shorts, &|| (long(sum, scale), long(squares, 2 * scale)))?;
+        }
+        Ok(column.finish())
+    }
+
+    fn can_retract(&self) -> bool {
+        true
+    }
+
+    fn retract(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let unscaled = values[0].as_primitive::<Decimal128Type>().values();
+        rows.each(values[0].nulls(), |state, row| state.add(-1, -i256::from_i128(unscaled[row]), -square(unscaled[row])))
+    }
+}
+
+/// Numerics of any length.
+#[derive(Debug)]
+struct OfNumerics(Measure);
+
+impl Fold for OfNumerics {
+    type State = Moments<Sum>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_binary::<i64>();
+        rows.each(values.nulls(), |state, row| {
+            state.count += 1;
+            state.sum.add(values.value(row));
+            state.squares.add_square(values.value(row));
+            Ok(())
+        })
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let (counts, sums, squares) =
+            (partial[0].as_primitive::<Int64Type>(), partial[1].as_binary::<i64>(), partial[2].as_binary::<i64>());
+        rows.each(counts.nulls(), |state, row| {
+            state.count += counts.value(row);
+            state.sum.add(sums.value(row));
+            state.squares.add(squares.value(row));
+            Ok(())
+        })
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let (mut sums, mut squares) = (Column::with_capacity(states.len()), Column::with_capacity(states.len()));
+        for state in states {
+            sums.push_sum(&state.sum).map_err(sql_error)?;
+            squares.push_sum(&state.squares).map_err(sql_error)?;
+        }
+        let counts: ArrayRef = Arc::new(Int64Array::from_iter_values(states.iter().map(|state| state.count)));
+        Ok(vec![counts, sums.finish(), squares.finish()])
+    }
+
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let mut column = Column::with_capacity(states.len());
+        for Moments { count, sum, squares } in states {
+            self.0.push(&mut column, *count, sum.short().zip(squares.short()), &|| (sum.exact(), squares.exact()))?;
+        }
+        Ok(column.finish())
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.sum.heap_bytes() + state.squares.heap_bytes()
+    }
+}
+
+/// The algorithm of Youngs and Cramer, which PostgreSQL has too: count, sum, and sum of squared deviations.
+#[derive(Debug, Default)]
+struct Floating {
+    count: f64,
+    sum: f64,
+    deviations: f64,
+}
+
+impl Floating {
+    #[inline]
+    fn add(&mut self, value: f64) {
+        self.count += 1.0;
+        self.sum += value;
+        if self.count > 1.0 {
+            let apart = value * self.count - self.sum;
+            self.deviations += apart * apart / (self.count * (self.count - 1.0));
+        } else if !value.is_finite() {
+            self.deviations = f64::NAN;
+        }
+    }
+
+    fn result(&self, measure: Measure) -> Option<f64> {
+        let divisor = if measure.sample { self.count - 1.0 } else { self.count };
+        let variance = if self.deviations.is_nan() { f64::NAN } else { self.deviations.max(0.0) / divisor };
+        (divisor > 0.0).then(|| if measure.root { variance.sqrt() } else { variance })
+    }
+
+    fn merge(&mut self, count: f64, sum: f64, deviations: f64) {
+        if count == 0.0 {
+            return;
+        }
+        if self.count == 0.0 {
+            (self.count, self.sum, self.deviations) = (count, sum, deviations);
+            return;
+        }
+        let apart = self.sum / self.count - sum / count;
+        self.deviations += deviations + self.count * count * apart * apart / (self.count + count);
+        self.count += count;
+        self.sum += sum;
+    }
+}
+
+/// Floats cannot be retracted without loss: see [`moving_frames`](super::moving_frames).
+#[derive(Debug)]
+struct OfFloats(Measure);
+
+impl Fold for OfFloats {
+    type State = Floating;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let floats = values[0].as_primitive::<Float64Type>().values();
+        rows.each(values[0].nulls(), |state, row| {
+            state.add(floats[row]);
+            Ok(())
+        })
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let [counts, sums, deviations] = std::array::from_fn(|at| partial[at].as_primitive::<Float64Type>().values());
+        rows.each(partial[0].nulls(), |state, row| {
+            state.merge(counts[row], sums[row], deviations[row]);
+            Ok(())
+        })
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let column = |part: fn(&Floating) -> f64| -> ArrayRef { Arc::new(Float64Array::from_iter_values(states.iter().map(part))) };
+        Ok(vec![column(|state| state.count), column(|state| state.sum), column(|state| state.deviations)])
+    }
+
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        Ok(Arc::new(states.iter().map(|state| state.result(self.0)).collect::<Float64Array>()))
+    }
+
+    fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
+        Ok(ScalarValue::Float64(state.result(self.0)))
+    }
+}

@@ -1,0 +1,170 @@
+//! `lag`, `lead`, `nth_value` and `ntile` with a count that is NULL, out of range, or differs from row to row, or with a computed default.
+//!
+//! DataFusion's functions take a constant only, and NULL for 0. They need less of a partition at once, so they do the work wherever the count
+//! turns out to be a constant that they get right.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt64Array};
+use arrow::compute::{cast, interleave};
+use arrow::datatypes::{DataType, FieldRef, Int64Type};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::function::{ExpressionArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
+use datafusion::logical_expr::{Expr, PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Literal;
+
+use crate::SqlError;
+use crate::functions::base::native::sql_error;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Kind {
+    Lag,
+    Lead,
+    Nth,
+    Tile,
+}
+
+impl Kind {
+    /// Which argument counts.
+    fn at(self) -> usize {
+        usize::from(self != Kind::Tile)
+    }
+
+    /// Whether DataFusion's function is to have the constant. Its `nth_value` counts a negative one from the frame's end.
+    fn is_plain(self, count: &ScalarValue) -> bool {
+        let count = count.data_type().is_integer().then(|| count.cast_to(&DataType::Int64));
+        let Some(Ok(ScalarValue::Int64(Some(count)))) = count else { return false };
+        match self {
+            Kind::Lag | Kind::Lead => true,
+            Kind::Nth => count != 0,
+            Kind::Tile => count > 0,
+        }
+    }
+}
+
+/// The function that gets a call with these arguments right.
+pub fn with_any_count(plain: Arc<WindowUDF>, args: &[Expr]) -> Arc<WindowUDF> {
+    let kind = match plain.name() {
+        "lag" => Kind::Lag,
+        "lead" => Kind::Lead,
+        "nth_value" => Kind::Nth,
+        "ntile" => Kind::Tile,
+        _ => return plain,
+    };
+    match &args[kind.at()..] {
+        [] => plain,
+        [Expr::Literal(count, _)] | [Expr::Literal(count, _), Expr::Literal(..)] if kind.is_plain(count) => plain,
+        _ => Arc::new(WindowUDF::new_from_impl(Counted { kind, plain, signature: Signature::any(args.len(), Volatility::Immutable) })),
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Counted {
+    kind: Kind,
+    plain: Arc<WindowUDF>,
+    signature: Signature,
+}
+
+impl Counted {
+    fn is_plain(&self, args: &[Arc<dyn PhysicalExpr>]) -> bool {
+        args[self.kind.at()].downcast_ref::<Literal>().is_some_and(|count| self.kind.is_plain(count.value()))
+            && args.get(2).is_none_or(|default| default.is::<Literal>())
+    }
+}
+
+impl WindowUDFImpl for Counted {
+    fn name(&self) -> &str {
+        self.plain.name()
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn expressions(&self, args: ExpressionArgs) -> Vec<Arc<dyn PhysicalExpr>> {
+        if self.is_plain(args.input_exprs()) { self.plain.expressions(args) } else { args.input_exprs().to_vec() }
+    }
+
+    fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> Result<Box<dyn PartitionEvaluator>> {
+        if self.is_plain(args.input_exprs()) {
+            return self.plain.partition_evaluator_factory(args);
+        }
+        if args.ignore_nulls() {
+            return Err(sql_error(SqlError::unsupported("IGNORE NULLS with a count or a default that is no constant")));
+        }
+        Ok(Box::new(ByRow { kind: self.kind, row: 0 }))
+    }
+
+    fn field(&self, args: WindowUDFFieldArgs) -> Result<FieldRef> {
+        Ok(Arc::new(self.plain.field(args)?.as_ref().clone().with_nullable(true)))
+    }
+}
+
+/// Works on one whole partition.
+#[derive(Debug)]
+struct ByRow {
+    kind: Kind,
+    /// The one whose frame comes next.
+    row: usize,
+}
+
+impl PartitionEvaluator for ByRow {
+    fn uses_window_frame(&self) -> bool {
+        self.kind == Kind::Nth
+    }
+
+    fn evaluate(&mut self, args: &[ArrayRef], frame: &Range<usize>) -> Result<ScalarValue> {
+        let count = counts(&args[1].slice(self.row, 1))?.iter().flatten().next();
+        self.row += 1;
+        match count.map(|count| positive(count, "22016", "nth_value")).transpose()?.and_then(|count| frame.clone().nth(count - 1)) {
+            Some(row) => ScalarValue::try_from_array(&args[0], row),
+            None => ScalarValue::try_from(args[0].data_type()),
+        }
+    }
+
+    fn evaluate_all(&mut self, args: &[ArrayRef], _rows: usize) -> Result<ArrayRef> {
+        match self.kind {
+            Kind::Tile => tiles(&counts(&args[0])?),
+            kind => shifted(args, if kind == Kind::Lag { i64::checked_sub } else { i64::checked_add }),
+        }
+    }
+}
+
+fn counts(array: &ArrayRef) -> Result<Int64Array> {
+    Ok(cast(array, &DataType::Int64)?.as_primitive::<Int64Type>().clone())
+}
+
+fn positive(count: i64, code: &'static str, function: &str) -> Result<usize> {
+    let refused = || sql_error(SqlError::new(code, format!("argument of {function} must be greater than zero")));
+    usize::try_from(count).ok().filter(|count| *count > 0).ok_or_else(refused)
+}
+
+/// Of each row the value so many rows away, or the default where there is none.
+fn shifted(args: &[ArrayRef], away: fn(i64, i64) -> Option<i64>) -> Result<ArrayRef> {
+    let (values, defaults) = (&args[0], args.get(2));
+    let null = arrow::array::new_null_array(values.data_type(), 1);
+
+    let pick = |(row, count): (usize, Option<i64>)| {
+        let Some(count) = count else { return (1, 0) };
+        match away(row as i64, count).and_then(|other| usize::try_from(other).ok()).filter(|other| *other < values.len()) {
+            Some(other) => (0, other),
+            None if defaults.is_some() => (2, row),
+            None => (1, 0),
+        }
+    };
+    let picks: Vec<(usize, usize)> = counts(&args[1])?.iter().enumerate().map(pick).collect();
+    let sources: Vec<&dyn Array> = [values, &null].into_iter().chain(defaults).map(AsRef::as_ref).collect();
+    Ok(interleave(&sources, &picks)?)
+}
+
+/// The rows' groups, of which there are as many as the first count says that is not NULL. The first groups have the rows that are left over.
+fn tiles(counts: &Int64Array) -> Result<ArrayRef> {
+    let rows = counts.len();
+    let Some(first) = counts.iter().position(|count| count.is_some()) else { return Ok(Arc::new(UInt64Array::new_null(rows))) };
+    let groups = positive(counts.value(first), "22014", "ntile")?;
+    let (size, larger) = (rows / groups, rows % groups);
+    let group = |row: usize| if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size };
+    Ok(Arc::new((0..rows).map(|row| row.checked_sub(first).map(|row| group(row) as u64 + 1)).collect::<UInt64Array>()))
+}

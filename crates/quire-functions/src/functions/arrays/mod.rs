@@ -1,0 +1,32 @@
+//! Arrays.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod items;
+pub(crate) mod joining;
+pub(crate) mod making;
+pub(crate) mod measures;
+pub(crate) mod pairs;
+
+pub(crate) mod assignment;
+pub(crate) mod printing;
+pub(crate) mod search;
+pub(crate) mod subscripts;
+
+pub use making::{ARRAY, ELEMENTS, STACKED};
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![];
+    all.extend(search::operators());
+    all.extend(making::operators());
+
+    all.extend(subscripts::udfs());
+    all.extend(measures::udfs());
+    all.extend(search::udfs());
+    all.extend(printing::udfs());
+    all.extend(making::udfs());
+    all.extend(joining::udfs());
+    all.extend(assignment::udfs());
+    all
+}

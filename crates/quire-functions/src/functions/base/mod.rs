@@ -1,0 +1,21 @@
+//! What all functions are built on: how they are called, their overloads, their results and their session.
+
+pub(crate) mod call_name;
+pub(crate) mod column_builders;
+pub(crate) mod distinct_texts;
+pub(crate) mod fold;
+pub(crate) mod long_constant;
+pub(crate) mod missing;
+pub(crate) mod native;
+pub(crate) mod overloads;
+pub(crate) mod prepared;
+pub(crate) mod result_limits;
+pub(crate) mod session;
+pub(crate) mod session_config;
+mod typed;
+
+pub use long_constant::{is_long, shared_constant};
+pub use native::{shown_type, sql_error};
+pub use result_limits::count_memory_in;
+pub use session::{InStyle, InTypes, Moments, home_of};
+pub use typed::Typed;

@@ -1,0 +1,212 @@
+//! The base of our scalar functions: a name, how arguments are brought to types, what comes out, and the work.
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::error::DataFusionError;
+use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use quire_types::{SqlType, bytes_of, concatenated, has_views_within, with_few_buffers, with_own_items};
+
+use super::call_name::call_name;
+use super::long_constant::repeated;
+use super::result_limits::Room;
+use super::session::home_of;
+use crate::SqlError;
+use crate::values::TimeContext;
+
+/// What a function is called with: arrays of one length and their fields, the field that is wanted, the session's time, and the room that there
+/// is for the result.
+pub(crate) struct Call<'a> {
+    pub(crate) arrays: Vec<ArrayRef>,
+    pub(crate) fields: &'a [FieldRef],
+    pub(crate) returns: &'a Field,
+    pub(crate) rows: usize,
+    pub(crate) zone: &'a str,
+    pub(crate) home: &'a TimeContext<'a>,
+    pub(crate) room: &'a Room<'a>,
+}
+
+type Coerce = fn(&[DataType]) -> Option<Vec<DataType>>;
+type Returns = fn(&ReturnFieldArgs) -> Result<Field>;
+type Run = fn(&Call) -> Result<ArrayRef>;
+
+/// A function of ours. Two with one name are the same.
+#[derive(Debug)]
+pub(crate) struct Native {
+    name: &'static str,
+    aliases: Vec<String>,
+    signature: Signature,
+    coerce: Coerce,
+    returns: Returns,
+    run: Run,
+}
+
+impl Native {
+    /// `coerce` says which types the function takes for the given ones; `None` for none.
+    pub(crate) fn udf(name: &'static str, coerce: Coerce, returns: Returns, run: Run) -> ScalarUDF {
+        Native::with_volatility(name, Volatility::Immutable, coerce, returns, run)
+    }
+
+    pub(crate) fn with_volatility(name: &'static str, volatility: Volatility, coerce: Coerce, returns: Returns, run: Run) -> ScalarUDF {
+        ScalarUDF::from(Native { name, aliases: vec![], signature: Signature::user_defined(volatility), coerce, returns, run })
+    }
+}
+
+impl PartialEq for Native {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Native {}
+
+impl Hash for Native {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Native {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> Result<String> {
+        call_name(self.name, args)
+    }
+
+    fn aliases(&self) -> &[String] {
+        &self.aliases
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+        (self.coerce)(given).ok_or_else(|| no_function(self.name, given))
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Err(DataFusionError::Internal(format!("{} is planned by its fields", self.name)))
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+        Ok(Arc::new((self.returns)(&args)?.with_name(self.name)))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        invoke(&args, self.signature.volatility, |call| (self.run)(&call))
+    }
+}
+
+/// Constant arrays are written out for each row: of so many bytes at a time.
+const LISTS_BYTES_MAX: usize = 64 << 20;
+
+/// A constant result becomes a literal of the plan. DataFusion copies its bytes into the physical expression, again to evaluate that, and
+/// again to make an array of it.
+const CONSTANT_COPIES: usize = 3;
+
+/// Runs a function over its arguments as arrays: once when all are constant, unless it gives something else each time.
+pub(crate) fn invoke(
+    args: &ScalarFunctionArgs,
+    volatility: Volatility,
+    run: impl Fn(Call<'_>) -> Result<ArrayRef>,
+) -> Result<ColumnarValue> {
+    let scalars = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
+    let constant = scalars && !args.args.is_empty() && volatility != Volatility::Volatile;
+    let rows = if constant { 1 } else { args.number_rows };
+    let (home, room) = (home_of(&args.config_options), Room::of(&args.config_options));
+    let (fields, returns) = (&args.arg_fields, &args.return_field);
+    // Arrays and rows are made one by one.
+    let own = if has_views_within(returns.data_type()) { with_few_buffers } else { with_own_items };
+    let part = |from: usize, rows: usize| -> Result<ArrayRef> {
+        let argument = |value: &ColumnarValue| match value {
+            ColumnarValue::Array(array) => Ok(own(&array.slice(from, rows))?),
+            constant => repeated(constant, rows),
+        };
+        let arrays = args.args.iter().map(argument).collect::<Result<Vec<_>>>()?;
+        Ok(own(&run(Call { arrays, fields, returns, rows, zone: home.zone(), home: &home, room: &room })?)?)
+    };
+    let at_once = rows_at_once(&args.args);
+    if constant {
+        let value = part(0, 1)?;
+        if !value.data_type().is_nested() {
+            room.fits(CONSTANT_COPIES * bytes_of(&value)).map_err(sql_error)?;
+        }
+        return Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&value, 0)?));
+    }
+    if rows <= at_once {
+        return part(0, rows).map(ColumnarValue::Array);
+    }
+    let parts = (0..rows).step_by(at_once).map(|from| part(from, at_once.min(rows - from))).collect::<Result<Vec<_>>>()?;
+    Ok(ColumnarValue::Array(concatenated(&parts)?))
+}
+
+fn rows_at_once(args: &[ColumnarValue]) -> usize {
+    let lists = args.iter().map(|value| match value {
+        ColumnarValue::Scalar(list @ (ScalarValue::List(_) | ScalarValue::LargeList(_) | ScalarValue::FixedSizeList(_))) => list.size(),
+        _ => 0,
+    });
+    (LISTS_BYTES_MAX / lists.sum::<usize>().max(1)).max(1)
+}
+
+/// 42883, with the types in Postgres' names.
+pub(crate) fn no_function(name: &str, given: &[DataType]) -> DataFusionError {
+    missing(name, given.iter().map(shown_type).collect())
+}
+
+/// Likewise, where the fields are known.
+pub(crate) fn no_function_of(name: &str, given: &[FieldRef]) -> DataFusionError {
+    let shown = |field: &FieldRef| match field.data_type() {
+        DataType::Utf8 => "unknown".to_string(),
+        ty => SqlType::of_field(field).map_or_else(|| shown_type(ty), SqlType::unbounded_name),
+    };
+    missing(name, given.iter().map(shown).collect())
+}
+
+fn missing(name: &str, types: Vec<String>) -> DataFusionError {
+    sql_error(
+        SqlError::new("42883", format!("function {name}({}) does not exist", types.join(", ")))
+            .with_hint("No function matches the given name and argument types. You might need to add explicit type casts."),
+    )
+}
+
+/// A type's name in messages.
+pub fn shown_type(ty: &DataType) -> String {
+    match ty {
+        DataType::Null => "unknown".into(),
+        DataType::Decimal128(_, _) | DataType::Decimal256(_, _) => "numeric".into(),
+        DataType::List(item) => format!("{}[]", shown_type(item.data_type())),
+        other => SqlType::of_arrow(other).map_or_else(|| other.to_string(), SqlType::name),
+    }
+}
+
+/// An error with its SQLSTATE, as functions give it: whoever runs the plan gets it back by `downcast`.
+pub fn sql_error(error: impl Into<SqlError>) -> DataFusionError {
+    DataFusionError::External(Box::new(error.into()))
+}
+
+/// The field of a plain type.
+pub(crate) fn plain(ty: DataType) -> Result<Field> {
+    Ok(Field::new("", ty, true))
+}
+
+pub(crate) fn is_text(ty: &DataType) -> bool {
+    matches!(ty, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Null)
+}
+
+pub(crate) fn is_int(ty: &DataType) -> bool {
+    ty.is_integer()
+}
+
+pub(crate) fn is_decimal(ty: &DataType) -> bool {
+    matches!(ty, DataType::Decimal32(_, _) | DataType::Decimal64(_, _) | DataType::Decimal128(_, _) | DataType::Decimal256(_, _))
+}
+
+pub(crate) fn is_float(ty: &DataType) -> bool {
+    matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64)
+}

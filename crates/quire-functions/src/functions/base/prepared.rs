@@ -1,0 +1,32 @@
+//! A text argument that a function parses or compiles, such as a unit, a time zone or a separator. Nearly always all rows have the same text.
+
+use arrow::array::StringViewArray;
+
+use crate::SqlError;
+
+/// A column of texts, with the prepared form of the text that was last asked for.
+pub(crate) struct Prepared<'a, T> {
+    texts: &'a StringViewArray,
+    views: &'a [u128],
+    /// The text's view, the text, and its prepared form.
+    last: Option<(u128, &'a str, T)>,
+}
+
+impl<'a, T> Prepared<'a, T> {
+    pub(crate) fn new(texts: &'a StringViewArray) -> Prepared<'a, T> {
+        Prepared { texts, views: texts.views(), last: None }
+    }
+
+    /// The prepared form of a row that is not NULL. `prepare` runs only when the text changes.
+    #[inline(always)]
+    pub(crate) fn at(&mut self, row: usize, prepare: impl FnOnce(&'a str) -> Result<T, SqlError>) -> Result<&mut T, SqlError> {
+        let (texts, view) = (self.texts, self.views[row]);
+        // All rows of a constant have one view, so their bytes are not read.
+        let is_known = matches!(&self.last, Some(last) if last.0 == view || last.1 == texts.value(row));
+        if !is_known {
+            let text = texts.value(row);
+            self.last = Some((view, text, prepare(text)?));
+        }
+        Ok(&mut self.last.as_mut().expect("the text was known or has just been prepared").2)
+    }
+}

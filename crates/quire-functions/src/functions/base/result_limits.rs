@@ -1,0 +1,176 @@
+//! How much one call may make: of a value as much as in Postgres, of a batch what queries have left.
+
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+
+use datafusion::config::ConfigOptions;
+use datafusion::error::DataFusionError;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+
+use super::session_config::in_configuration;
+use crate::SqlError;
+pub(crate) use crate::values::VALUE_BYTES_MAX;
+
+/// Results are counted in steps of this, so that small ones cost nothing.
+const STEP_BYTES: usize = 1 << 20;
+
+/// Bytes of a value that is to be made: 54000 when they are too many.
+#[inline]
+pub(crate) fn requested(bytes: Option<usize>) -> Result<usize, SqlError> {
+    bytes.filter(|bytes| *bytes <= VALUE_BYTES_MAX).ok_or_else(|| SqlError::new("54000", "requested length too large"))
+}
+
+/// 54000, for a text of so many bytes that would be so many longer.
+pub(crate) fn cannot_enlarge(bytes: usize, more: usize) -> SqlError {
+    SqlError::new("54000", "out of memory")
+        .with_detail(format!("Cannot enlarge string buffer containing {bytes} bytes by {more} more bytes."))
+}
+
+/// A text that grows, up to the length that a value may have, while there is room for it.
+pub(crate) struct Growing<'a> {
+    text: String,
+    room: &'a Room<'a>,
+}
+
+impl<'a> Growing<'a> {
+    pub(crate) fn within(room: &'a Room<'a>) -> Growing<'a> {
+        Growing { text: String::new(), room }
+    }
+
+    /// Appends text.
+    #[inline]
+    pub(crate) fn push(&mut self, more: &str) -> Result<(), SqlError> {
+        self.reserve(more.len())?.push_str(more);
+        Ok(())
+    }
+
+    /// Appends so many blanks.
+    pub(crate) fn pad(&mut self, blanks: usize) -> Result<(), SqlError> {
+        self.reserve(blanks)?.extend(std::iter::repeat_n(' ', blanks));
+        Ok(())
+    }
+
+    /// The text, with room for so many more bytes.
+    #[inline]
+    pub(crate) fn reserve(&mut self, more: usize) -> Result<&mut String, SqlError> {
+        if self.text.len().saturating_add(more) > self.text.capacity().min(VALUE_BYTES_MAX) {
+            self.grow(more)?;
+        }
+        Ok(&mut self.text)
+    }
+
+    fn grow(&mut self, more: usize) -> Result<(), SqlError> {
+        let bytes = self.text.len().saturating_add(more);
+        if bytes > VALUE_BYTES_MAX {
+            return Err(cannot_enlarge(self.text.len(), more));
+        }
+        self.room.fits(bytes.max(self.text.capacity() * 2))?;
+        self.text.reserve(more);
+        Ok(())
+    }
+
+    /// The text, for a caller that reads or empties it.
+    #[inline]
+    pub(crate) fn text(&mut self) -> &mut String {
+        &mut self.text
+    }
+
+    pub(crate) fn finish(self) -> String {
+        self.text
+    }
+}
+
+/// Texts one after the other, with another between them.
+pub(crate) fn joined<'a>(parts: impl Iterator<Item = &'a str> + Clone, between: &str) -> Result<String, SqlError> {
+    let mut length = 0usize;
+    for (i, part) in parts.clone().enumerate() {
+        for more in [if i > 0 { between.len() } else { 0 }, part.len()] {
+            if length.saturating_add(more) > VALUE_BYTES_MAX {
+                return Err(cannot_enlarge(length, more));
+            }
+            length += more;
+        }
+    }
+    let mut out = String::with_capacity(length);
+    for (i, part) in parts.enumerate() {
+        if i > 0 {
+            out.push_str(between);
+        }
+        out.push_str(part);
+    }
+    Ok(out)
+}
+
+/// The memory that queries share, where functions find it.
+#[derive(Clone, Debug)]
+pub(crate) struct Memory(pub(crate) Arc<dyn MemoryPool>);
+
+in_configuration!(Memory, "quire_memory");
+
+/// Has the functions that run with these options count large results in a pool.
+pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
+    options.extensions.insert(Memory(pool));
+}
+
+/// What a call takes of that memory while it makes its result. What it gives away then is counted by who keeps it.
+pub(crate) struct Room<'a> {
+    memory: Option<&'a Memory>,
+    reservation: OnceCell<MemoryReservation>,
+    /// The size of the reservation, which every row compares with.
+    reserved: Cell<usize>,
+    taken: Cell<usize>,
+}
+
+impl<'a> Room<'a> {
+    pub(crate) fn of(config: &'a ConfigOptions) -> Room<'a> {
+        Room { memory: config.extensions.get::<Memory>(), reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
+    }
+
+    /// Whether a value of so many bytes may be made, before it is: 53200 when there is no room for it.
+    #[inline]
+    pub(crate) fn fits(&self, bytes: usize) -> Result<(), SqlError> {
+        let wanted = self.taken.get() + bytes;
+        if wanted < self.reserved.get() + STEP_BYTES { Ok(()) } else { self.reserve(wanted) }
+    }
+
+    /// Takes room for so many bytes more; 53200 when there is none.
+    #[inline]
+    pub(crate) fn take(&self, bytes: usize) -> Result<(), SqlError> {
+        self.taken.set(self.taken.get() + bytes);
+        self.fits(0)
+    }
+
+    /// Grows the reservation to at least so many bytes.
+    fn reserve(&self, bytes: usize) -> Result<(), SqlError> {
+        let Some(Memory(pool)) = self.memory else { return Ok(()) };
+        let reservation = self.reservation.get_or_init(|| MemoryConsumer::new("Function").register(pool));
+        // A quarter more, so that the pool is asked seldom; if that is too much, what is needed.
+        let more = bytes - self.reserved.get();
+        reservation.try_grow(more + bytes / 4).or_else(|_| reservation.try_grow(more)).map_err(no_room)?;
+        self.reserved.set(reservation.size());
+        Ok(())
+    }
+}
+
+fn no_room(error: DataFusionError) -> SqlError {
+    let message = match error.find_root() {
+        DataFusionError::ResourcesExhausted(message) => message.clone(),
+        other => other.to_string(),
+    };
+    SqlError::new("53200", "out of memory").with_detail(message).with_hint("Raise --memory-limit, or ask for less at once.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{VALUE_BYTES_MAX, joined, requested};
+
+    #[test]
+    fn what_would_be_too_long_is_refused_before_it_is_made() {
+        let text = "x".repeat(1 << 20);
+        let error = joined(std::iter::repeat_n(text.as_str(), 1 << 20), "").expect_err("a terabyte");
+        assert_eq!((error.code, error.message.as_str()), ("54000", "out of memory"));
+        assert_eq!(error.detail.as_deref(), Some("Cannot enlarge string buffer containing 1072693248 bytes by 1048576 more bytes."));
+        assert_eq!(joined(["a", "b", "c"].into_iter(), ", ").as_deref(), Ok("a, b, c"));
+        assert!(requested(Some(VALUE_BYTES_MAX)).is_ok() && requested(Some(VALUE_BYTES_MAX + 1)).is_err() && requested(None).is_err());
+    }
+}

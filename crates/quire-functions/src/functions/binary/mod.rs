@@ -1,0 +1,25 @@
+//! Binary strings, bit strings, hashes and UUIDs.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod bits;
+mod byte_strings;
+pub(crate) mod bytes;
+pub(crate) mod hashes;
+pub(crate) mod passwords;
+pub(crate) mod uuids;
+
+pub use hashes::{IN_SAMPLE, hash as hash_bytes};
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![];
+    all.extend(bits::operators());
+    all.extend(bytes::udfs());
+    all.extend(byte_strings::udfs());
+    all.extend(passwords::udfs());
+    all.extend(hashes::udfs());
+    all.extend(uuids::udfs());
+    all.extend(bits::udfs());
+    all
+}

@@ -1,0 +1,33 @@
+//! Types that are kept in different ways, of which one becomes the other without being asked: a `cidr` beside an `inet`, a `time` beside one with a
+//! zone, an array of integers beside one of numerics. The planner finds no type for them, or one that shows other digits.
+
+use arrow::datatypes::DataType;
+use quire_types::SqlType;
+
+use crate::functions::arrays::items::item_of;
+use crate::functions::numbers::exact::is_exact;
+
+/// The type at which values meet, if they are of several such types. NULL and literals in quotes have no say.
+pub(crate) fn kindred(types: &[DataType]) -> Option<SqlType> {
+    let known = || types.iter().filter(|ty| !matches!(ty, DataType::Utf8 | DataType::Null));
+    let first = known().next().filter(|first| known().any(|ty| ty != *first))?;
+    if item_of(first).is_some() {
+        return of_items(&known().map(item_of).collect::<Option<Vec<_>>>()?).map(SqlType::array);
+    }
+    let are_all = |pair: &[SqlType; 2]| known().all(|ty| pair.iter().any(|one| one.arrow() == *ty));
+    [[SqlType::Cidr, SqlType::Inet], [SqlType::Time, SqlType::Timetz]].into_iter().find(are_all).map(|[_, wider]| wider)
+}
+
+/// Likewise the items of arrays. Integers of several sizes the planner brings together.
+fn of_items(items: &[&DataType]) -> Option<SqlType> {
+    let has = |ty: SqlType| items.contains(&&ty.arrow());
+    if items.iter().all(|ty| *ty == items[0]) || items.iter().all(|ty| ty.is_integer()) {
+        None
+    } else if items.iter().all(|ty| ty.is_numeric() || is_exact(ty)) {
+        Some([SqlType::Float8, SqlType::Float4].into_iter().find(|float| has(*float)).unwrap_or(SqlType::NUMERIC))
+    } else if items.iter().all(|ty| matches!(ty, DataType::Date32 | DataType::Timestamp(..))) {
+        Some(if has(SqlType::Timestamptz) { SqlType::Timestamptz } else { SqlType::Timestamp })
+    } else {
+        None
+    }
+}

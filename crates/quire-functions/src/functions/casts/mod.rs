@@ -1,0 +1,21 @@
+//! Casts.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod cast;
+pub(crate) mod kindred;
+pub(crate) mod representations;
+pub(crate) mod term;
+
+pub use cast::{ASSIGN, CAST, cast_scalar, udf as cast_udf};
+pub use representations::{BPCHAR, BYTES_AS_CHARACTERS, CHAR_CODE, REPRESENT, WITH_MODIFIER, element_field, has_blanks};
+pub use term::TERM;
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![];
+    all.extend([CAST, ASSIGN].map(cast::named));
+    all.extend(representations::udfs());
+    all.extend(term::udfs());
+    all
+}

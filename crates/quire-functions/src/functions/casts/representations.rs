@@ -1,0 +1,108 @@
+//! Conversions that the fields of the argument and of the result describe: between the representations of one type, and to a modifier.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, StringViewArray, StructArray, new_null_array};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::{Result, plan_err};
+use datafusion::logical_expr::ScalarUDF;
+use quire_types::{FIELD_CATALOG_TYPE, SqlType, is_range};
+
+use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::values::{self, ValueError, map_elements};
+
+/// Converts a value to the result's field.
+pub const REPRESENT: &str = "quire_represent";
+/// Applies the modifier of a time or of an interval.
+pub const WITH_MODIFIER: &str = "quire_with_modifier";
+/// Gives each byte of a `bytea` as one character.
+pub const BYTES_AS_CHARACTERS: &str = "quire_bytes_as_characters";
+/// Casts between `"char"` and `integer`.
+pub const CHAR_CODE: &str = "quire_char_code";
+/// The catalog type of a field of `bpchar` without a length, or of its arrays.
+pub const BPCHAR: &str = "bpchar";
+
+/// The result of a function that is only called through [`Typed`](crate::functions::Typed).
+pub(crate) const PINNED: Gives = Gives::By(|_| plan_err!("this function is internal"));
+
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let modified = |call: &Call| Ok(values::with_modifier(call.arrays[0].clone(), call.int4(1).values().first().copied().unwrap_or(-1)));
+    let characters = |call: &Call| {
+        call.texts(call.bytes(0).iter().map(|bytes| Ok(bytes.map(|bytes| bytes.iter().copied().map(char::from).collect::<String>()))))
+    };
+    vec![
+        Function::udf(REPRESENT, vec![form(&[Kind::Any], PINNED, |call| represent(&call.arrays[0], &call.fields[0], call.returns, call))]),
+        Function::udf(WITH_MODIFIER, vec![form(&[Kind::Any, Kind::Int4], PINNED, modified)]),
+        Function::udf(BYTES_AS_CHARACTERS, vec![form(&[Kind::Bytea], Gives::Is(Kind::Text), characters)]),
+        Function::udf(CHAR_CODE, vec![form(&[Kind::Text], PINNED, codes_of_chars), form(&[Kind::Int4], PINNED, chars_of_codes)]),
+    ]
+}
+
+/// Whether a field holds trailing blanks that comparisons ignore.
+pub fn has_blanks(field: &Field) -> bool {
+    field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| ty == BPCHAR)
+}
+
+/// The field of an array's elements; `None` for a field of another type.
+pub fn element_field(array: &Field) -> Option<Field> {
+    let DataType::List(item) = array.data_type() else { return None };
+    let ty = SqlType::of_field(array).and_then(SqlType::element).filter(|ty| ty.arrow() == *item.data_type());
+    let mut field = ty.map_or_else(|| item.as_ref().clone(), |ty| ty.computed_field("item"));
+    if has_blanks(array) {
+        field.metadata_mut().insert(FIELD_CATALOG_TYPE.into(), BPCHAR.into());
+    }
+    Some(field)
+}
+
+pub(crate) fn without_blanks(texts: &ArrayRef) -> ArrayRef {
+    Arc::new(texts.as_string_view().iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect::<StringViewArray>())
+}
+
+fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<ArrayRef> {
+    if array.null_count() == array.len() {
+        return Ok(new_null_array(to.data_type(), array.len()));
+    }
+    if let Some((from, to)) = element_field(from).zip(element_field(to)) {
+        return map_elements(array.as_list(), &|elements| represent(elements, &from, &to, call));
+    }
+    match (SqlType::of_field(from), to.data_type()) {
+        (held, DataType::Struct(fields)) if !is_range(to.data_type()) => {
+            let rows = match held {
+                Some(SqlType::Composite(id)) => values::parts(array, id, call.home).map_err(sql_error)?,
+                _ => array.clone(),
+            };
+            let rows = rows.as_struct();
+            if rows.num_columns() != fields.len() {
+                return Err(sql_error(ValueError::new("42804", "records with different numbers of columns cannot stand in one column")));
+            }
+            let columns = rows.columns().iter().zip(rows.fields()).zip(fields);
+            let columns = columns.map(|((column, from), to)| represent(column, from, to, call)).collect::<Result<_>>()?;
+            Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, rows.nulls().cloned(), rows.len())?))
+        }
+        (Some(SqlType::Char(length)), _) if has_blanks(to) => {
+            let padded = |text: &str| text.to_string() + &" ".repeat((length as usize).saturating_sub(text.chars().count()));
+            call.texts(array.as_string_view().iter().map(|text| Ok(text.map(padded))))
+        }
+        _ if has_blanks(from) && !has_blanks(to) => Ok(without_blanks(array)),
+        (held, _) if held == SqlType::of_field(to) => Ok(array.clone()),
+        _ => values::cast_to(array, from, SqlType::of_field(to).unwrap_or(SqlType::Text), call.home).map_err(sql_error),
+    }
+}
+
+/// A `"char"` beyond ASCII is held as a backslash and three octal digits, and its code is negative.
+fn codes_of_chars(call: &Call) -> Result<ArrayRef> {
+    let byte = |text: &str| text.strip_prefix('\\').and_then(|octal| u8::from_str_radix(octal, 8).ok()).or(text.bytes().next());
+    let codes = call.text(0).iter().map(|text| text.map(|text| i32::from(byte(text).unwrap_or(0) as i8)));
+    Ok(Arc::new(codes.collect::<Int32Array>()))
+}
+
+fn chars_of_codes(call: &Call) -> Result<ArrayRef> {
+    let text = |code: i32| match code {
+        0 => Ok(String::new()),
+        1..=127 => Ok(char::from(code as u8).to_string()),
+        -128..=-1 => Ok(format!("\\{:03o}", code as u8)),
+        _ => Err(ValueError::new("22003", "\"char\" out of range")),
+    };
+    call.texts(call.int4(0).iter().map(|code| Ok(code.map(text).transpose()?)))
+}

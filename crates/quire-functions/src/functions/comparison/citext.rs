@@ -1,0 +1,50 @@
+//! `citext` keeps its spelling and compares by its lower case: its keys, and the functions that look for one text in another.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
+use datafusion::logical_expr::ScalarUDF;
+use regex::{NoExpand, Regex, RegexBuilder};
+
+use crate::SqlError;
+use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
+use crate::values::without_case;
+
+/// The keys by which a column's values compare.
+pub(crate) fn citext_keys(column: &StringViewArray) -> ArrayRef {
+    let mut keys = StringViewBuilder::with_capacity(column.len());
+    column.iter().for_each(|value| keys.append_option(value.map(without_case)));
+    Arc::new(keys.finish())
+}
+
+/// `replace` and `split_part` without regard to case.
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    let text = Gives::Is(Kind::Text);
+    vec![
+        Function::udf(
+            "quire_citext_replace",
+            vec![form(&[Kind::Text, Kind::Text, Kind::Text], text, |call| {
+                call.texts(each3(call.text(0), call.text(1), call.text(2), |value, from, to| {
+                    Ok(Some(if from.is_empty() {
+                        value.to_string()
+                    } else {
+                        anywhere(from)?.replace_all(value, NoExpand(to)).into_owned()
+                    }))
+                }))
+            })],
+        ),
+        Function::udf(
+            "quire_citext_split_part",
+            vec![form(&[Kind::Text, Kind::Text, Kind::Int8], text, |call| {
+                call.texts(each3(call.text(0), call.text(1), call.int8(2), |value, separator, place| {
+                    let Some(place) = usize::try_from(place).ok().and_then(|place| place.checked_sub(1)) else { return Ok(None) };
+                    Ok(anywhere(separator)?.split(value).nth(place).map(str::to_string))
+                }))
+            })],
+        ),
+    ]
+}
+
+fn anywhere(text: &str) -> std::result::Result<Regex, SqlError> {
+    RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build().map_err(|error| SqlError::new("2201B", error.to_string()))
+}

@@ -1,0 +1,101 @@
+//! `coalesce`, `greatest`, `least` and `nullif` of arguments that have one representation.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator};
+use arrow::compute::kernels::zip::zip;
+use arrow::compute::{SortOptions, is_not_null, nullif};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::Result;
+use datafusion::functions::core::coalesce;
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
+use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+
+use super::keys::keys;
+use crate::functions::base::call_name::call_name;
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Function, Kind, form, variadic};
+use crate::functions::casts::representations::PINNED;
+
+pub(crate) fn udfs() -> [ScalarUDF; 4] {
+    [
+        ScalarUDF::from(Coalesce { signature: Signature::variadic_any(Volatility::Immutable) }),
+        Function::udf("quire_greatest", vec![variadic(&[Kind::Any], PINNED, |call| extreme(call, Ordering::is_ge))]),
+        Function::udf("quire_least", vec![variadic(&[Kind::Any], PINNED, |call| extreme(call, Ordering::is_le))]),
+        Function::udf("quire_nullif", vec![form(&[Kind::Any, Kind::Any], PINNED, unless_equal)]),
+    ]
+}
+
+/// DataFusion's `coalesce` always becomes a CASE, which evaluates a volatile argument twice.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Coalesce {
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Coalesce {
+    fn name(&self) -> &str {
+        "coalesce"
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> Result<String> {
+        call_name(self.name(), args)
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
+        Ok(given[0].clone())
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+        let is_nullable = args.arg_fields.iter().all(|field| field.is_nullable());
+        Ok(Arc::new(Field::new(self.name(), args.arg_fields[0].data_type().clone(), is_nullable)))
+    }
+
+    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
+        let needs_no_guard = args[1..].iter().all(|arg| matches!(arg, Expr::Column(_) | Expr::Literal(..)));
+        if needs_no_guard && args[0].is_volatile() { Ok(ExprSimplifyResult::Original(args)) } else { coalesce().simplify(args, info) }
+    }
+
+    fn conditional_arguments<'a>(&self, args: &'a [Expr]) -> Option<(Vec<&'a Expr>, Vec<&'a Expr>)> {
+        args.split_first().map(|(first, rest)| (vec![first], rest.iter().collect()))
+    }
+
+    fn short_circuits(&self) -> bool {
+        true
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let mut found = args.args[0].to_array(args.number_rows)?;
+        for next in &args.args[1..] {
+            found = zip(&is_not_null(&found)?, &found, &next.to_array(args.number_rows)?)?;
+        }
+        Ok(ColumnarValue::Array(found))
+    }
+}
+
+fn keys_of(call: &Call, argument: usize) -> Result<ArrayRef> {
+    keys(&call.arrays[argument], &call.fields[argument], Some(call.home))
+}
+
+fn unless_equal(call: &Call) -> Result<ArrayRef> {
+    let compare = make_comparator(&keys_of(call, 0)?, &keys_of(call, 1)?, SortOptions::default())?;
+    let are_equal: BooleanArray = (0..call.rows).map(|row| Some(compare(row, row).is_eq())).collect();
+    Ok(nullif(&call.arrays[0], &are_equal)?)
+}
+
+/// Of equal values the first one is the result.
+fn extreme(call: &Call, stays: fn(Ordering) -> bool) -> Result<ArrayRef> {
+    let (mut best, mut best_key) = (call.arrays[0].clone(), keys_of(call, 0)?);
+    for (argument, value) in call.arrays.iter().enumerate().skip(1) {
+        let key = keys_of(call, argument)?;
+        let compare = make_comparator(&best_key, &key, SortOptions::default())?;
+        let stays = |row: usize| value.is_null(row) || best.is_valid(row) && stays(compare(row, row));
+        let stays: BooleanArray = (0..call.rows).map(|row| Some(stays(row))).collect();
+        (best, best_key) = (zip(&stays, &best, value)?, zip(&stays, &best_key, &key)?);
+    }
+    Ok(best)
+}

@@ -1,0 +1,84 @@
+//! What values are compared, grouped and ordered by where the bytes in which they are kept would not do.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, ListArray, StringViewArray};
+use arrow::datatypes::{DataType, IntervalMonthDayNanoType};
+use quire_types::SqlType;
+
+use super::canonical::{canonical_array, has_twins};
+use super::citext::citext_keys;
+use crate::functions::json::hstore::hstore_keys;
+use crate::functions::json::jsonb::jsonb_keys;
+use crate::functions::text::text_search::{tsquery_keys, tsvector_keys};
+use crate::json::with_fewest_digits;
+use crate::values::Arrays;
+use crate::values::interval::justified;
+
+/// Those of a column. Keys of intervals and arrays tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
+pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
+    if ty == SqlType::Interval {
+        return Arc::new(column.as_primitive::<IntervalMonthDayNanoType>().unary::<_, IntervalMonthDayNanoType>(justified));
+    }
+    if ty.element().is_some() {
+        return one_spelling(column, ty);
+    }
+    let column = column.as_string_view();
+    match ty {
+        SqlType::Citext => citext_keys(column),
+        SqlType::Hstore => hstore_keys(column),
+        SqlType::Tsvector => tsvector_keys(column),
+        SqlType::Tsquery => tsquery_keys(column),
+        SqlType::Composite(_) => respelled(column, without_last_nulls),
+        _ => jsonb_keys(column),
+    }
+}
+
+/// Whether [`compared_keys`] is for a type.
+pub fn has_equal_keys(ty: SqlType) -> bool {
+    ty.has_keys() || matches!(ty, SqlType::Composite(_) | SqlType::Interval) || respelled_item(ty).is_some()
+}
+
+/// The type of an array's items, if equal ones may be kept as other texts or fields.
+fn respelled_item(ty: SqlType) -> Option<SqlType> {
+    ty.element().filter(|item| matches!(item, SqlType::Citext | SqlType::Interval | SqlType::Jsonb))
+}
+
+/// The Arrow type of a type's keys.
+pub fn key_type(ty: SqlType) -> DataType {
+    match ty {
+        SqlType::Citext | SqlType::Composite(_) => DataType::Utf8View,
+        SqlType::Interval | SqlType::Array(_) => ty.arrow(),
+        _ => DataType::BinaryView,
+    }
+}
+
+/// A column with one of each set of equal values in the place of the others. Unlike keys, these are values of the type and can be shown.
+pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
+    match ty {
+        SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
+        SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
+        _ if let Some(item) = respelled_item(ty) => {
+            let arrays = Arrays::of(column.as_list());
+            let (field, offsets, items, nulls) = arrays.lists.clone().into_parts();
+            Arc::new(arrays.with_lists(ListArray::new(field, offsets, one_spelling(&items, item), nulls)).kept())
+        }
+        _ => canonical_array(column),
+    }
+}
+
+/// Whether equal values of a type have the same text.
+pub fn is_spelled_once(ty: SqlType) -> bool {
+    let ty = ty.element().unwrap_or(ty);
+    let has_digits = matches!(ty, SqlType::Exact(Some(_)));
+    has_digits || !(has_twins(&ty.arrow()) || ty.has_own_order() || matches!(ty, SqlType::Interval | SqlType::Composite(_)))
+}
+
+fn respelled(column: &StringViewArray, spelling: fn(&str) -> String) -> ArrayRef {
+    Arc::new(column.iter().map(|value| value.map(spelling)).collect::<StringViewArray>())
+}
+
+/// A row that was stored before attributes were added to its type has fewer parts than an equal one of today.
+fn without_last_nulls(row: &str) -> String {
+    format!("{})", row.strip_suffix(')').unwrap_or(row).trim_end_matches(','))
+}

@@ -1,0 +1,86 @@
+//! The key of a value of any type: Arrow finds two keys equal, and orders them, as PostgreSQL does their values.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, ListArray};
+use arrow::compute::SortOptions;
+use arrow::datatypes::{Field, Int32Type};
+use arrow::row::{RowConverter, SortField};
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+use quire_types::{SqlType, is_range};
+
+use super::canonical::as_compared;
+use super::compared_keys::compared_keys;
+use super::enums::places_of;
+use crate::SqlError;
+use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::overloads::{Function, Kind, form};
+use crate::functions::casts::representations::{PINNED, element_field, has_blanks, without_blanks};
+use crate::values::{self, Arrays, TimeContext, map_elements};
+
+/// A value's key.
+pub const KEY: &str = "quire_key";
+/// The array of the keys of an array's elements.
+pub const ELEMENT_KEYS: &str = "quire_element_keys";
+
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let of_value = |call: &Call| keys(&call.arrays[0], &call.fields[0], Some(call.home));
+    let of_elements = |call: &Call| element_keys(&call.arrays[0], &call.fields[0], Some(call.home));
+    vec![
+        Function::udf(KEY, vec![form(&[Kind::Any], PINNED, of_value)]),
+        Function::udf(ELEMENT_KEYS, vec![form(&[Kind::Array], PINNED, of_elements)]),
+    ]
+}
+
+/// Keys that need no catalog, and that serve only for equality.
+pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
+    keys(column, field, None)
+}
+
+/// Without a session, an enum and a stored composite value are their own keys.
+pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
+    if array.as_list_opt::<i32>().is_some() {
+        let arrays = Arrays::of(element_keys(array, field, home)?.as_list());
+        return as_bytes(&[Arc::new(arrays.lists.clone()), shapes(&arrays)], array);
+    }
+    if let Some(rows) = array.as_struct_opt().filter(|_| !is_range(array.data_type())) {
+        let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| keys(column, field, home));
+        return as_bytes(&columns.collect::<Result<Vec<_>>>()?, array);
+    }
+    match (SqlType::of_field(field), home) {
+        _ if has_blanks(field) => Ok(without_blanks(array)),
+        (Some(SqlType::Composite(id)), Some(session)) => keys(&values::parts(array, id, session).map_err(sql_error)?, field, home),
+        (Some(SqlType::Enum(id)), Some(session)) => places_of(array, id, session),
+        (Some(ty), _) if ty.has_keys() => Ok(compared_keys(array, ty)),
+        (Some(ty @ (SqlType::Json | SqlType::Jsonpath | SqlType::Figure(_))), Some(_)) => {
+            Err(sql_error(SqlError::new("42883", format!("could not identify a comparison function for type {}", ty.name()))))
+        }
+        _ => as_compared(array),
+    }
+}
+
+fn element_keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
+    let element = element_field(field).expect("a list's field has elements");
+    map_elements(array.as_list(), &|elements| keys(elements, &element, home))
+}
+
+/// Arrays of equal elements are ordered by their number of dimensions, then by the lengths, and then by the lower bounds.
+fn shapes(arrays: &Arrays) -> ArrayRef {
+    let numbers = |row: usize| {
+        let shape = arrays.shape(row);
+        let count = shape.dimensions().len();
+        let lengths = (0..count).map(move |at| shape.dimensions()[at].length);
+        Some([count as i32].into_iter().chain(lengths).chain((0..count).map(move |at| shape.dimensions()[at].first)).map(Some))
+    };
+    Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>((0..arrays.lists.len()).map(numbers)))
+}
+
+/// Bytes that sort as the columns do, with NULL last. They are NULL where `values` are.
+fn as_bytes(columns: &[ArrayRef], values: &ArrayRef) -> Result<ArrayRef> {
+    let last = SortOptions { descending: false, nulls_first: false };
+    let fields = columns.iter().map(|column| SortField::new_with_options(column.data_type().clone(), last)).collect();
+    let rows = if columns.is_empty() { None } else { Some(RowConverter::new(fields)?.convert_columns(columns)?) };
+    let key = |row: usize| values.is_valid(row).then(|| rows.as_ref().map_or(&[][..], |rows| rows.row(row).data()));
+    Ok(Arc::new((0..values.len()).map(key).collect::<BinaryViewArray>()))
+}

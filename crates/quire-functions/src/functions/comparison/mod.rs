@@ -1,0 +1,35 @@
+//! Equality and order of values.
+
+use datafusion::logical_expr::ScalarUDF;
+
+mod bounds;
+pub(crate) mod canonical;
+pub(crate) mod citext;
+pub(crate) mod coalesce;
+pub(crate) mod compared_keys;
+pub(crate) mod constant_sets;
+pub(crate) mod enums;
+pub(crate) mod keys;
+mod row_sets;
+pub(crate) mod term_conditions;
+
+pub use bounds::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
+pub use canonical::{CANONICAL, as_compared, canonical_array, has_twin_items, has_twins};
+
+pub use compared_keys::{compared_keys, has_equal_keys, is_spelled_once, key_type, one_spelling};
+pub use constant_sets::with_in_lists;
+
+pub use keys::{ELEMENT_KEYS, KEY, equal_by};
+pub use row_sets::{SET_COLUMNS_MAX, among_rows};
+pub use term_conditions::{Indexed, has_terms, postings};
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![canonical::udf()];
+    all.extend(keys::udfs());
+    all.extend(bounds::udfs());
+    all.extend(coalesce::udfs());
+    all.extend(enums::udfs());
+    all.extend(citext::udfs());
+    all
+}

@@ -1,0 +1,32 @@
+//! Dates, times and intervals.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod calendar;
+pub(crate) mod clock;
+pub(crate) mod date_arithmetic;
+pub(crate) mod extract;
+pub(crate) mod intervals;
+pub(crate) mod series;
+pub(crate) mod timestamps;
+pub(crate) mod to_char;
+pub(crate) mod zoned_times;
+
+pub use clock::register_moments;
+pub use extract::{FIELD_UNIFORM_SCALE, FINITE_PART};
+pub use series::series_table;
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![];
+    all.extend(timestamps::operators());
+    all.extend(date_arithmetic::operators());
+    all.extend(intervals::udfs());
+
+    all.extend([zoned_times::plus(), series::udf()]);
+    all.extend(clock::udfs());
+    all.extend(timestamps::udfs());
+    all.extend(extract::udfs());
+    all.extend(to_char::udfs());
+    all
+}

@@ -1,0 +1,102 @@
+//! `to_char`, `to_date`, `to_timestamp` and `to_number`: Postgres' patterns for dates, times and numbers.
+
+use datafusion::logical_expr::{ScalarUDF, Volatility};
+
+use super::calendar::{to_local, to_utc};
+use crate::SqlError;
+use crate::functions::base::column_builders::{Row, dates, timestamptzs};
+use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
+use crate::values::datetime::is_day;
+
+mod pattern;
+
+mod moment;
+
+mod read;
+
+mod number;
+
+mod number_read;
+
+use Kind::{Date, Exact, Float8, Int4, Int8, Interval, Numeric, Text, Timestamp, Timestamptz};
+
+/// A moment by a pattern, as the clock shows it that was read: in microseconds, and seconds east of UTC if the text has them.
+pub(crate) fn read_moment(text: &str, pattern: &str) -> std::result::Result<(i64, Option<i64>), SqlError> {
+    let read = read::moment(text, pattern)?;
+    let micros = read.civil.micros().ok_or_else(|| SqlError::new("22008", "timestamp out of range"))?;
+    Ok((micros, read.offset))
+}
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    let text = Gives::Is(Text);
+    vec![
+        Function::of(
+            "to_char",
+            Volatility::Stable,
+            vec![
+                form(&[Timestamp, Text], text, |call| {
+                    call.texts(each2(call.micros(0), call.text(1), |at, pattern| moment::shown(moment::Moment::local(at), pattern)))
+                }),
+                form(&[Timestamptz, Text], text, |call| {
+                    let shown = |at, pattern: &str| {
+                        let local = to_local(at, call.zone)?;
+                        moment::shown(moment::Moment::zoned(at, local, call.zone), pattern)
+                    };
+                    call.texts(each2(call.micros(0), call.text(1), shown))
+                }),
+                form(&[Interval, Text], text, |call| {
+                    call.texts(each2(call.interval(0), call.text(1), |span, pattern| moment::shown(moment::Moment::span(span), pattern)))
+                }),
+                form(&[Int4, Text], text, |call| {
+                    call.texts(each2(call.int4(0), call.text(1), |v, p| number::of_integer(v.into(), p).map(Some)))
+                }),
+                form(&[Int8, Text], text, |call| call.texts(each2(call.int8(0), call.text(1), |v, p| number::of_integer(v, p).map(Some)))),
+                form(&[Numeric, Text], text, |call| {
+                    let scale = call.numeric(0).scale();
+                    call.texts(each2(call.numeric(0), call.text(1), |v, p| number::of_numeric(v, scale, p).map(Some)))
+                }),
+                form(&[Exact, Text], text, |call| call.texts(each2(call.exact(0), call.text(1), |v, p| number::of_exact(&v, p).map(Some)))),
+                form(&[Float8, Text], text, |call| {
+                    call.texts(each2(call.float8(0), call.text(1), |v, p| number::of_float(v, p).map(Some)))
+                }),
+            ],
+        ),
+        Function::udf(
+            "to_date",
+            vec![form(&[Text, Text], Gives::Is(Date), |call| {
+                dates(each2(call.text(0), call.text(1), |text, pattern| {
+                    let days = read::moment(text, pattern)?.civil.days();
+                    let day = i32::try_from(days).ok().filter(|_| is_day(days));
+                    day.map(Some).ok_or_else(|| SqlError::new("22008", format!("date out of range: \"{text}\"")))
+                }))
+            })],
+        ),
+        Function::of(
+            "to_timestamp",
+            Volatility::Stable,
+            vec![
+                form(&[Text, Text], Gives::Is(Timestamptz), |call| {
+                    timestamptzs(each2(call.text(0), call.text(1), |text, pattern| timestamp(text, pattern, call.zone)))
+                }),
+                form(&[Float8], Gives::Is(Timestamptz), super::timestamps::from_epoch),
+            ],
+        ),
+        Function::udf(
+            "to_number",
+            vec![form(&[Text, Text], Gives::Is(Exact), |call| {
+                let read =
+                    |text: &str, pattern: &str| if pattern.is_empty() { Ok(None) } else { number_read::read(text, pattern).map(Some) };
+                call.exacts(each2(call.text(0), call.text(1), read))
+            })],
+        ),
+    ]
+}
+
+fn timestamp(text: &str, pattern: &str, zone: &str) -> Row<i64> {
+    let read = read::moment(text, pattern)?;
+    let local = read.civil.micros().ok_or_else(|| SqlError::new("22008", "timestamp out of range"))?;
+    match read.offset {
+        Some(seconds) => Ok(Some(local - seconds * super::calendar::SECOND)),
+        None => to_utc(local, zone).map(Some),
+    }
+}

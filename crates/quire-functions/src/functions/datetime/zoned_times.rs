@@ -1,0 +1,71 @@
+//! Functions and operators of times with a zone.
+
+use arrow::array::AsArray;
+use datafusion::logical_expr::ScalarUDF;
+use quire_types::SqlType;
+
+use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range, unknown_zone};
+use super::timestamps::{overlap, span_zone};
+use crate::functions::base::column_builders::{bools, timestamptzs};
+use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
+use crate::values::datetime::Zone;
+use crate::values::timetz::{ZonedTime, zoned_times};
+
+use Kind::{Date, Interval, Text, Timestamptz, Timetz};
+
+/// Those of an argument, which has the form's type.
+fn zoned<'a>(call: &'a Call, argument: usize) -> impl Iterator<Item = Option<ZonedTime>> + 'a {
+    call.arrays[argument].as_fixed_size_binary().iter().map(|bytes| bytes.map(ZonedTime::of_bytes))
+}
+
+fn collected(
+    rows: impl Iterator<Item = crate::functions::base::column_builders::Row<ZonedTime>>,
+) -> datafusion::common::Result<arrow::array::ArrayRef> {
+    let times = crate::functions::base::column_builders::wanted(rows).collect::<Result<Vec<_>, _>>().map_err(sql_error)?;
+    Ok(zoned_times(times.into_iter()))
+}
+
+/// What `+` is planned as beside an interval, of which only the time counts.
+pub(crate) fn plus() -> ScalarUDF {
+    let later = |call: &Call| collected(each2(zoned(call, 0), call.interval(1), |at, span| Ok(Some(at.plus(span.nanoseconds / 1000)))));
+    Function::udf("quire_timetz_plus", vec![form(&[Timetz, Interval], Gives::Is(Timetz), later)])
+}
+
+/// A day and such a time are a moment.
+pub(crate) fn on_day() -> Form {
+    form(&[Date, Timetz], Gives::Is(Timestamptz), |call| {
+        timestamptzs(each2(call.date(0), zoned(call, 1), |days, at| {
+            if is_infinite_date(days) {
+                return Ok(Some(if days > 0 { i64::MAX } else { i64::MIN }));
+            }
+            let moment = i64::from(days).checked_mul(DAY).and_then(|day| day.checked_add(at.utc()));
+            moment.map(Some).ok_or_else(|| out_of_range(SqlType::Timestamp))
+        }))
+    })
+}
+
+/// `timezone(zone, time)`, by what clocks there show today.
+pub(crate) fn in_zone() -> Form {
+    form(&[Text, Timetz], Gives::Is(Timetz), |call| {
+        let today = call.home.today() * DAY;
+        collected(each2(call.text(0), zoned(call, 1), |zone, at| {
+            let known = Zone::parse(&at_zone(zone)).ok_or_else(|| unknown_zone(zone))?;
+            Ok(Some(at.in_zone(-(known.offset_at(today + at.utc()) as i32))))
+        }))
+    })
+}
+
+pub(crate) fn in_offset() -> Form {
+    form(&[Interval, Timetz], Gives::Is(Timetz), |call| {
+        collected(each2(call.interval(0), zoned(call, 1), |span, at| Ok(Some(at.in_zone(-((span_zone(span)? / SECOND) as i32))))))
+    })
+}
+
+pub(crate) fn overlapping() -> Form {
+    form(&[Timetz, Timetz, Timetz, Timetz], Gives::Is(Kind::Bool), |call| {
+        let at = |argument: usize| zoned(call, argument).map(|at| at.map(ZonedTime::utc));
+        let periods = at(0).zip(at(1)).zip(at(2).zip(at(3)));
+        bools(periods.map(|(one, other)| Ok(overlap(one, other))))
+    })
+}

@@ -1,0 +1,388 @@
+//! SQL's values as `json` and `jsonb`: one, an array or row, arguments in turn, and what aggregates gather.
+
+use arrow::array::{Array as _, ArrayRef, AsArray, StringViewArray, StructArray};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::Result;
+use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_types::{SqlType, is_range};
+
+use crate::functions::arrays::items::{arrays_of, whole as whole_array};
+use crate::functions::base::column_builders::Row;
+use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
+
+use crate::functions::text::basic::outputs;
+use crate::json::{canonical, items, kind, members, plain, quoted};
+use crate::values::{Style, TimeContext, trimmed};
+use crate::{SqlError, values};
+
+use Kind::{Any, Array, Json, Jsonb, Text};
+
+/// Makes `"key" : value`, for the aggregates that give objects.
+const JSON_MEMBER: &str = "quire_json_member";
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    // Each for both types: of the same text a `jsonb` is made, when that is what the function gives.
+    let stable = |name, forms| Function::of(name, Volatility::Stable, forms);
+    let one = |name, takes, gives| stable(name, vec![form(takes, Gives::Is(gives), whole)]);
+    let built = |name, gives, run| stable(name, vec![form(&[], Gives::Is(gives), run), variadic(&[Any], Gives::Is(gives), run)]);
+    let gathered = |name, takes, gives, run| Function::udf(name, vec![form(takes, Gives::Is(gives), run)]);
+    let object = |name, gives| {
+        let (one, two) = (object_of_pairs as fn(&Call) -> Result<ArrayRef>, object_of_lists as fn(&Call) -> Result<ArrayRef>);
+        Function::udf(name, vec![form(&[Array], Gives::Is(gives), one), form(&[Array, Array], Gives::Is(gives), two)])
+    };
+    vec![
+        one("to_json", &[Any], Json),
+        one("to_jsonb", &[Any], Jsonb),
+        stable("row_to_json", vec![form(&[Any], Gives::Is(Json), whole), form(&[Any, Kind::Bool], Gives::Is(Json), row_in_lines)]),
+        stable("array_to_json", vec![form(&[Array], Gives::Is(Json), whole), form(&[Array, Kind::Bool], Gives::Is(Json), array_in_lines)]),
+        built("json_build_array", Json, build_array),
+        built("jsonb_build_array", Jsonb, build_array),
+        built("json_build_object", Json, build_object),
+        built("jsonb_build_object", Jsonb, build_object),
+        object("json_object", Json),
+        object("jsonb_object", Jsonb),
+        Function::udf("quire_json_as_object", vec![form(&[Any, Text], Gives::Is(Json), only_objects)]),
+        // What json_agg gathers.
+        stable("quire_json_item", vec![form(&[Any], Gives::Is(Json), item)]),
+        // What json_object_agg gathers, of a key and the text of its value.
+        stable(JSON_MEMBER, vec![form(&[Any, Any], Gives::Is(Text), member)]),
+        // What json_agg and json_object_agg make of the values that were gathered.
+        gathered("quire_json_list", &[Array], Json, gathered_list as fn(&Call) -> Result<ArrayRef>),
+        gathered("quire_jsonb_list", &[Array], Jsonb, gathered_list),
+        gathered("quire_json_object", &[Array], Json, gathered_object),
+        gathered("quire_jsonb_object", &[Array], Jsonb, gathered_object),
+        Function::udf(
+            "json_strip_nulls",
+            vec![form(&[Json], Gives::Is(Json), |call| call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json)))))))],
+        ),
+    ]
+}
+
+/// Texts as values of the type that the call gives.
+fn made(call: &Call, texts: impl Iterator<Item = Row<String>>) -> Result<ArrayRef> {
+    match SqlType::of_field(call.returns) {
+        Some(SqlType::Jsonb) => call.texts(texts.map(|text| text?.map(|text| canonical(&text)).transpose())),
+        _ => call.texts(texts),
+    }
+}
+
+fn whole(call: &Call) -> Result<ArrayRef> {
+    made(call, column(call, 0)?.into_iter().map(Ok))
+}
+
+fn without_nulls(json: &str) -> String {
+    match kind(json) {
+        crate::json::Kind::Array => format!("[{}]", items(json).map(without_nulls).collect::<Vec<_>>().join(",")),
+        crate::json::Kind::Object => {
+            let kept = members(json).filter(|(_, value)| *value != "null");
+            let kept = kept.map(|(key, value)| format!("{}:{}", quoted(&plain(key)), without_nulls(value)));
+            format!("{{{}}}", kept.collect::<Vec<_>>().join(","))
+        }
+        _ => json.to_string(),
+    }
+}
+
+/// Arrays of texts, or such in quotes. Where these may be pairs, those of two dimensions have two columns.
+pub(crate) fn texts_of(array: &ArrayRef, may_be_pairs: bool) -> Result<Vec<Option<Vec<Option<String>>>>> {
+    let texts = SqlType::Text.array();
+    let field = Field::new("", array.data_type().clone(), true);
+    let lists = if array.data_type().is_nested() {
+        arrow::compute::cast(array, &texts.arrow())?
+    } else {
+        values::cast_to(array, &field, texts, &TimeContext::unknown()).map_err(|error| sql_error(SqlError::from(error)))?
+    };
+    let arrays = arrays_of(&lists)?;
+    for row in 0..array.len() {
+        let refused = match arrays.shape(row).dimensions() {
+            [] | [_] => continue,
+            [_, pairs] if may_be_pairs && pairs.length == 2 => continue,
+            [_, _] if may_be_pairs => "array must have two columns",
+            _ => "wrong number of array subscripts",
+        };
+        return Err(sql_error(SqlError::new("2202E", refused)));
+    }
+    list_of_texts(&lists)
+}
+
+fn object_of(members: impl Iterator<Item = (Option<String>, Option<String>)>) -> Row<String> {
+    let members = members.map(|(key, value)| {
+        let key = key.ok_or_else(|| SqlError::new("22004", "null value not allowed for object key"))?;
+        Ok(format!("{} : {}", quoted(&key), value.map_or("null".into(), |value| quoted(&value))))
+    });
+    Ok(Some(format!("{{{}}}", members.collect::<std::result::Result<Vec<_>, SqlError>>()?.join(", "))))
+}
+
+fn object_of_pairs(call: &Call) -> Result<ArrayRef> {
+    made(
+        call,
+        each1(texts_of(&call.arrays[0], true)?, |texts| {
+            if texts.len() % 2 == 1 {
+                return Err(SqlError::new("2202E", "array must have even number of elements"));
+            }
+            let mut texts = texts.into_iter();
+            object_of(std::iter::from_fn(|| Some((texts.next()?, texts.next()?))))
+        }),
+    )
+}
+
+fn object_of_lists(call: &Call) -> Result<ArrayRef> {
+    made(
+        call,
+        each2(texts_of(&call.arrays[0], false)?, texts_of(&call.arrays[1], false)?, |keys, values| {
+            if keys.len() != values.len() {
+                return Err(SqlError::new("2202E", "mismatched array dimensions"));
+            }
+            object_of(keys.into_iter().zip(values))
+        }),
+    )
+}
+
+/// The rows of an array of texts.
+pub(crate) fn list_of_texts(array: &ArrayRef) -> Result<Vec<Option<Vec<Option<String>>>>> {
+    let lists = arrow::compute::cast(array, &SqlType::Text.array().arrow())?;
+    let lists = arrays_of(&lists)?.lists;
+    Ok(lists.iter().map(|l| l.map(|l| l.as_string_view().iter().map(|v| v.map(str::to_string)).collect())).collect())
+}
+
+/// With each item of the outermost dimension on a line of its own, where that is asked for.
+fn array_in_lines(call: &Call) -> Result<ArrayRef> {
+    let DataType::List(item) = call.arrays[0].data_type() else { return whole(call) };
+    let arrays =
+        lists_as_json(
+            &call.arrays[0],
+            &item_field(&call.fields[0], item),
+            call.home,
+            |row| {
+                if call.truth(1).value(row) { ",\n " } else { "," }
+            },
+        )?;
+    made(call, arrays.into_iter().enumerate().map(|(row, array)| Ok(array.filter(|_| call.truth(1).is_valid(row)))))
+}
+
+/// Likewise of a row's parts.
+fn row_in_lines(call: &Call) -> Result<ArrayRef> {
+    let in_lines = row_as_json(&call.arrays[0], &call.fields[0], call.home, ",\n ")?.unwrap_or_default();
+    let rows = column(call, 0)?.into_iter().enumerate();
+    made(
+        call,
+        rows.map(|(row, plain)| {
+            let shown = if call.truth(1).value(row) { in_lines.get(row).cloned().flatten() } else { plain };
+            Ok(shown.filter(|_| call.truth(1).is_valid(row)))
+        }),
+    )
+}
+
+/// A column's values as json; SQL's NULL stays NULL.
+fn column(call: &Call, i: usize) -> Result<Vec<Option<String>>> {
+    as_json(&call.arrays[i], &call.fields[i], call.home)
+}
+
+/// What the items are is noted of the array.
+pub(crate) fn item_field(array: &Field, item: &Field) -> Field {
+    SqlType::of_field(array).and_then(SqlType::element).map_or_else(|| item.clone(), |ty| ty.field("item", true))
+}
+
+/// Arrays, with that between the items of the outermost dimension.
+fn lists_as_json(
+    array: &ArrayRef,
+    item: &Field,
+    home: &TimeContext<'_>,
+    between: impl Fn(usize) -> &'static str,
+) -> Result<Vec<Option<String>>> {
+    let arrays = arrays_of(array)?;
+    let row = |row: usize| -> Result<Option<String>> {
+        let Some((shape, items)) = whole_array(&arrays, row) else { return Ok(None) };
+        let items = as_json(&items, item, home)?.into_iter().map(|item| item.unwrap_or_else(|| "null".into()));
+        let mut items: Vec<String> = items.collect();
+        // Of several dimensions the innermost lists become items of those around them.
+        for dimension in shape.dimensions().iter().skip(1).rev() {
+            items = items.chunks(dimension.length as usize).map(|list| format!("[{}]", list.join(","))).collect();
+        }
+        Ok(Some(format!("[{}]", items.join(between(row)))))
+    };
+    (0..array.len()).map(row).collect()
+}
+
+/// NULL within a document is `null`.
+fn with_null(values: Vec<Option<String>>) -> Vec<String> {
+    values.into_iter().map(|value| value.unwrap_or_else(|| "null".into())).collect()
+}
+
+/// Rows as objects, with that between their members; `None` of what is no row.
+fn row_as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, between: &str) -> Result<Option<Vec<Option<String>>>> {
+    if let Some(SqlType::Composite(id)) = SqlType::of_field(field) {
+        let rows = values::parts(array, id, home).map_err(|e| sql_error(SqlError::from(e)))?;
+        return objects(rows.as_struct(), home, between).map(Some);
+    }
+    if !matches!(array.data_type(), DataType::Struct(_)) || is_range(array.data_type()) {
+        return Ok(None);
+    }
+    objects(array.as_struct(), home, between).map(Some)
+}
+
+/// The members are called what `name` says of a field and its place.
+fn objects(rows: &StructArray, home: &TimeContext<'_>, between: &str) -> Result<Vec<Option<String>>> {
+    let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| as_json(column, field, home).map(with_null));
+    let columns = columns.collect::<Result<Vec<_>>>()?;
+    let names: Vec<String> = rows.fields().iter().map(|field| quoted(field.name())).collect();
+    let object = |row: usize| {
+        let members: Vec<String> = names.iter().zip(&columns).map(|(name, column)| format!("{name}:{}", column[row])).collect();
+        rows.is_valid(row).then(|| format!("{{{}}}", members.join(between)))
+    };
+    Ok((0..rows.len()).map(object).collect())
+}
+
+/// Texts with the blanks that fill up their type's length.
+fn padded(array: &ArrayRef, ty: SqlType) -> Result<StringViewArray> {
+    let array = arrow::compute::cast(array, &DataType::Utf8View)?;
+    let text = |row: usize| {
+        let mut out = vec![];
+        values::write_text(&array, row, ty, &mut out);
+        String::from_utf8_lossy(&out).into_owned()
+    };
+    Ok((0..array.len()).map(|row| array.is_valid(row).then(|| text(row))).collect())
+}
+
+/// Values as `to_json` writes them.
+pub fn as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<Vec<Option<String>>> {
+    if let Some(objects) = row_as_json(array, field, home, ",")? {
+        return Ok(objects);
+    }
+    match array.data_type() {
+        DataType::Null => return Ok(vec![None; array.len()]),
+        DataType::List(item) => return lists_as_json(array, &item_field(field, item), home, |_| ","),
+        _ => {}
+    }
+    let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
+    let shown: StringViewArray = match ty {
+        SqlType::Char(_) => padded(array, ty)?,
+        SqlType::Bool => values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
+        // JSON has ISO 8601 in every DateStyle.
+        SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &home.clone().styled(Style::default()))?,
+        _ => outputs(array, field, home)?,
+    };
+    let one = |text: &str| match ty {
+        SqlType::Json | SqlType::Jsonb | SqlType::Bool => text.to_string(),
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } => text.to_string(),
+        SqlType::Float4 | SqlType::Float8 | SqlType::Exact(_) if text.ends_with(|c: char| c.is_ascii_digit()) => text.to_string(),
+        SqlType::Hstore => values::hstore::as_json(text, false),
+        SqlType::Timestamp => quoted(&text.replacen(' ', "T", 1)),
+        // ISO 8601 has minutes in an offset.
+        SqlType::Timestamptz => {
+            let iso = text.replacen(' ', "T", 1);
+            let (moment, era) = iso.split_at(iso.find(' ').unwrap_or(iso.len()));
+            let hours_only = moment.len() > 3 && matches!(moment.as_bytes()[moment.len() - 3], b'+' | b'-');
+            quoted(&if hours_only { format!("{moment}:00{era}") } else { iso })
+        }
+        _ => quoted(text),
+    };
+    Ok(shown.iter().map(|v| v.map(one)).collect())
+}
+
+fn build_array(call: &Call) -> Result<ArrayRef> {
+    let columns = (0..call.arrays.len()).map(|i| column(call, i)).collect::<Result<Vec<_>>>()?;
+    made(
+        call,
+        (0..call.rows).map(|row| {
+            let items: Vec<&str> = columns.iter().map(|c| c[row].as_deref().unwrap_or("null")).collect();
+            Ok(Some(format!("[{}]", items.join(", "))))
+        }),
+    )
+}
+
+fn build_object(call: &Call) -> Result<ArrayRef> {
+    if !call.arrays.len().is_multiple_of(2) {
+        let error = SqlError::new("22023", "argument list must have even number of elements");
+        let name = call.returns.name();
+        return Err(sql_error(error.with_hint(format!("The arguments of {name}() must consist of alternating keys and values."))));
+    }
+    let mut members = vec![];
+    for i in (0..call.arrays.len()).step_by(2) {
+        members.push((keys(call, i)?, column(call, i + 1)?));
+    }
+    made(
+        call,
+        (0..call.rows).map(|row| {
+            let mut shown = vec![];
+            for (i, (keys, values)) in members.iter().enumerate() {
+                let Some(key) = &keys[row] else {
+                    let error = SqlError::new("22023", format!("argument {} cannot be null", i * 2 + 1));
+                    return Err(error.with_hint("Object keys should be text."));
+                };
+                shown.push(format!("{key} : {}", values[row].as_deref().unwrap_or("null")));
+            }
+            Ok(Some(format!("{{{}}}", shown.join(", "))))
+        }),
+    )
+}
+
+/// Begins arrays and rows among the items of json_agg, which puts each on a line of its own.
+const ON_ITS_LINE: char = '\u{2063}';
+
+fn item(call: &Call) -> Result<ArrayRef> {
+    let ty = call.arrays[0].data_type();
+    let is_composite = matches!(SqlType::of_field(&call.fields[0]), Some(SqlType::Composite(_)));
+    let is_structured = is_composite || ty.is_nested() && !is_range(ty);
+    let lead = |json: String| if is_structured { format!("{ON_ITS_LINE}{json}") } else { json };
+    call.texts(column(call, 0)?.into_iter().map(|value| Ok(value.map(lead))))
+}
+
+fn gathered_list(call: &Call) -> Result<ArrayRef> {
+    let lists = list_of_texts(&call.arrays[0])?;
+    made(
+        call,
+        each1(lists, |items| {
+            let mut out = String::from("[");
+            for (at, item) in items.iter().enumerate() {
+                let item = item.as_deref().unwrap_or("null");
+                let structured = item.strip_prefix(ON_ITS_LINE);
+                out.push_str(match structured {
+                    _ if at == 0 => "",
+                    Some(_) => ", \n ",
+                    None => ", ",
+                });
+                out.push_str(structured.unwrap_or(item));
+            }
+            out.push(']');
+            Ok(Some(out))
+        }),
+    )
+}
+
+/// An argument's values as keys: as JSON has them, and in quotes.
+fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
+    let (key, ty) = (call.arrays[at].data_type(), SqlType::of_field(&call.fields[at]));
+    let is_document = matches!(ty, Some(SqlType::Json | SqlType::Jsonb | SqlType::Composite(_)));
+    if is_document || key.is_nested() && !is_range(key) {
+        return Err(sql_error(SqlError::new("22023", "key value must be scalar, not array, composite, or json")));
+    }
+    Ok(column(call, at)?.into_iter().map(|key| key.map(|key| if key.starts_with('"') { key } else { quoted(&key) })).collect())
+}
+
+fn member(call: &Call) -> Result<ArrayRef> {
+    let members = keys(call, 0)?.into_iter().zip(with_null(column(call, 1)?));
+    call.texts(members.map(|(key, value)| Ok(key.map(|key| format!("{key} : {value}")))))
+}
+
+/// A member without a key is NULL.
+fn gathered_object(call: &Call) -> Result<ArrayRef> {
+    made(
+        call,
+        each1(list_of_texts(&call.arrays[0])?, |members| {
+            let members: Option<Vec<String>> = members.into_iter().collect();
+            let members = members.ok_or_else(|| SqlError::new("22023", "field name must not be null"))?;
+            Ok(Some(format!("{{ {} }}", members.join(", "))))
+        }),
+    )
+}
+
+/// The documents of which a function, named by the second argument, is to make records.
+fn only_objects(call: &Call) -> Result<ArrayRef> {
+    let what = match call.text(0).iter().flatten().map(|json| kind(trimmed(json))).find(|kind| *kind != crate::json::Kind::Object) {
+        None => return Ok(call.arrays[0].clone()),
+        Some(crate::json::Kind::Array) => "an array",
+        Some(_) => "a scalar",
+    };
+    Err(sql_error(SqlError::new("22023", format!("cannot call {} on {what}", call.text(1).value(0)))))
+}

@@ -1,0 +1,286 @@
+//! Parts of `json` and `jsonb` values: the operators that take them out, and the functions that tell about them or give them as rows.
+//!
+//! Both types are read alike. Only in a `jsonb` are keys in order, so that a search for one may end early.
+
+use std::borrow::Cow;
+
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewArray};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+use quire_types::SqlType;
+
+use crate::functions::arrays::items::arrays_of;
+use crate::functions::base::column_builders::{Row, int4s};
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::json::{self, Key, at_path, items, kind, member, members, nth};
+use crate::{SqlError, values};
+
+use Kind::{Int4, Json, Jsonb, Text};
+
+/// What begins the names of functions whose arrays are rows.
+const ROWS_OF: &str = "quire_rows_of_";
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    let texts = Gives::List(Text);
+    let length = |call: &Call| int4s(each1(call.text(0), length));
+    let type_of = |call: &Call| call.texts(each1(call.text(0), |value| Ok(Some(kind(values::trimmed(value)).name()))));
+    let of = |name, gives, run| Function::udf(name, vec![form(&[Json], gives, run)]);
+    let of_jsonb = |name, gives, run| Function::udf(name, vec![form(&[Jsonb], gives, run)]);
+    vec![
+        of("json_array_length", Gives::Is(Int4), length),
+        of_jsonb("jsonb_array_length", Gives::Is(Int4), length),
+        of("json_typeof", Gives::Is(Text), type_of),
+        of_jsonb("jsonb_typeof", Gives::Is(Text), type_of),
+        of("quire_rows_of_json_array_elements", texts, |call| elements(call, false)),
+        of("quire_rows_of_json_array_elements_text", texts, |call| elements(call, true)),
+        of_jsonb("quire_rows_of_jsonb_array_elements", texts, |call| elements(call, false)),
+        of_jsonb("quire_rows_of_jsonb_array_elements_text", texts, |call| elements(call, true)),
+        of("quire_rows_of_json_object_keys", texts, keys),
+        of_jsonb("quire_rows_of_jsonb_object_keys", texts, keys),
+        // The columns of each.
+        of("quire_rows_of_json_each_key", texts, keys),
+        of("quire_rows_of_json_each_value", texts, |call| member_values(call, false)),
+        of("quire_rows_of_json_each_text_key", texts, keys),
+        of("quire_rows_of_json_each_text_value", texts, |call| member_values(call, true)),
+        of_jsonb("quire_rows_of_jsonb_each_key", texts, keys),
+        of_jsonb("quire_rows_of_jsonb_each_value", texts, |call| member_values(call, false)),
+        of_jsonb("quire_rows_of_jsonb_each_text_key", texts, keys),
+        of_jsonb("quire_rows_of_jsonb_each_text_value", texts, |call| member_values(call, true)),
+    ]
+}
+
+/// What -> ->> #> #>> and subscripts are planned as.
+pub(crate) fn operators() -> Vec<ScalarUDF> {
+    vec![
+        get(),
+        Function::udf(
+            "quire_json_get_text",
+            vec![
+                form(&[Json, Text], Gives::Is(Text), |c| by_key(c, true)),
+                form(&[Json, Int4], Gives::Is(Text), |c| by_index(c, true)),
+                form(&[Jsonb, Text], Gives::Is(Text), |c| by_key(c, true)),
+                form(&[Jsonb, Int4], Gives::Is(Text), |c| by_index(c, true)),
+            ],
+        ),
+        Function::udf(
+            "quire_json_path",
+            vec![
+                form(&[Json, Kind::Array], Gives::Is(Json), |c| by_path(c, false)),
+                form(&[Jsonb, Kind::Array], Gives::Is(Jsonb), |c| by_path(c, false)),
+            ],
+        ),
+        Function::udf(
+            "quire_json_path_text",
+            vec![
+                form(&[Json, Kind::Array], Gives::Is(Text), |c| by_path(c, true)),
+                form(&[Jsonb, Kind::Array], Gives::Is(Text), |c| by_path(c, true)),
+            ],
+        ),
+        subscript(),
+    ]
+}
+
+/// What `document -> key` is planned as.
+pub(crate) fn get() -> ScalarUDF {
+    Function::udf(
+        "quire_json_get",
+        vec![
+            form(&[Json, Text], Gives::Is(Json), |c| by_key(c, false)),
+            form(&[Json, Int4], Gives::Is(Json), |c| by_index(c, false)),
+            form(&[Jsonb, Text], Gives::Is(Jsonb), |c| by_key(c, false)),
+            form(&[Jsonb, Int4], Gives::Is(Jsonb), |c| by_index(c, false)),
+        ],
+    )
+}
+
+/// What `document[step]` is planned as.
+pub(crate) fn subscript() -> ScalarUDF {
+    Function::udf("quire_jsonb_item", vec![form(&[Jsonb, Text], Gives::Is(Jsonb), by_arguments)])
+}
+
+/// Whether a call's first argument is a `jsonb`.
+fn is_ordered(call: &Call) -> bool {
+    SqlType::of_field(&call.fields[0]) == Some(SqlType::Jsonb)
+}
+
+/// A part as it is, or as text: a string without its quotes, NULL for null.
+fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
+    match part {
+        Some(part) if as_text => match kind(part) {
+            json::Kind::String => Some(json::plain(part)),
+            json::Kind::Null => None,
+            _ => Some(Cow::Borrowed(part)),
+        },
+        part => part.map(Cow::Borrowed),
+    }
+}
+
+fn by_key(call: &Call, as_text: bool) -> Result<ArrayRef> {
+    let ordered = is_ordered(call);
+    let (documents, keys) = (call.text(0), call.text(1));
+    // Most often there is one for all rows.
+    let mut last = None;
+    call.texts((0..call.rows).map(|row| {
+        if documents.is_null(row) || keys.is_null(row) {
+            return Ok(None);
+        }
+        Ok(leave(member(values::trimmed(documents.value(row)), Key::again(&mut last, keys.value(row)), ordered), as_text))
+    }))
+}
+
+fn by_index(call: &Call, as_text: bool) -> Result<ArrayRef> {
+    let is_jsonb = is_ordered(call);
+    call.texts(each2(call.text(0), call.int4(1), |value, place| {
+        let value = values::trimmed(value);
+        // To Postgres a `jsonb` that is no array and no object is an array of one.
+        let is_single = is_jsonb && !matches!(kind(value), json::Kind::Array | json::Kind::Object);
+        let found = if is_single { matches!(place, 0 | -1).then_some(value) } else { nth(value, place.into()) };
+        Ok(leave(found, as_text))
+    }))
+}
+
+fn by_path(call: &Call, as_text: bool) -> Result<ArrayRef> {
+    let ordered = is_ordered(call);
+    let (documents, mut paths) = (call.text(0), Paths::of(&call.arrays[1])?);
+    call.texts((0..call.rows).map(|row| {
+        let Some(path) = paths.at(row)?.filter(|_| documents.is_valid(row)) else { return Ok(None) };
+        Ok(leave(at_path(values::trimmed(documents.value(row)), path, ordered), as_text))
+    }))
+}
+
+fn by_arguments(call: &Call) -> Result<ArrayRef> {
+    let ordered = is_ordered(call);
+    let as_text = SqlType::of_field(call.returns) == Some(SqlType::Text);
+    call.texts((0..call.rows).map(|row| {
+        if call.arrays.iter().any(|a| a.is_null(row)) {
+            return Ok(None);
+        }
+        let steps: Vec<_> = (1..call.arrays.len()).map(|i| Some(call.text(i).value(row).to_string())).collect();
+        Ok(leave(at_path(values::trimmed(call.text(0).value(row)), &steps, ordered), as_text))
+    }))
+}
+
+/// A column of paths: arrays of text, or such in quotes. One that comes row after row is read once.
+pub(crate) struct Paths {
+    texts: Option<StringViewArray>,
+    lists: Option<ListArray>,
+    /// The last path, and the row that it is of.
+    path: Vec<Option<String>>,
+    row: Option<usize>,
+}
+
+impl Paths {
+    pub(crate) fn of(column: &ArrayRef) -> Result<Paths> {
+        let (mut texts, mut lists) = (None, None);
+        if column.data_type().is_nested() {
+            let list = DataType::List(Field::new("item", DataType::Utf8View, true).into());
+            lists = Some(arrays_of(&arrow::compute::cast(column, &list)?)?.lists);
+        } else {
+            texts = Some(arrow::compute::cast(column, &DataType::Utf8View)?.as_string_view().clone());
+        }
+        Ok(Paths { texts, lists, path: vec![], row: None })
+    }
+
+    pub(crate) fn at(&mut self, row: usize) -> std::result::Result<Option<&[Option<String>]>, SqlError> {
+        if let Some(texts) = &self.texts {
+            if texts.is_null(row) {
+                return Ok(None);
+            }
+            if self.row.is_none_or(|last| texts.value(last) != texts.value(row)) {
+                self.path = values::array_items(texts.value(row))?;
+                self.row = Some(row);
+            }
+        } else if let Some(lists) = &self.lists {
+            if lists.is_null(row) {
+                return Ok(None);
+            }
+            let steps = lists.value(row);
+            let steps = steps.as_string_view();
+            let is_last = self.row.is_some() && steps.iter().eq(self.path.iter().map(Option::as_deref));
+            if !is_last {
+                self.path = steps.iter().map(|step| step.map(str::to_string)).collect();
+                self.row = Some(row);
+            }
+        }
+        Ok(Some(&self.path))
+    }
+}
+
+fn refused<T>(message: impl Into<String>) -> std::result::Result<T, SqlError> {
+    Err(SqlError::new("22023", message))
+}
+
+fn length(value: &str) -> Row<i32> {
+    let value = values::trimmed(value);
+    match kind(value) {
+        json::Kind::Array => Ok(Some(items(value).count() as i32)),
+        json::Kind::Object => refused("cannot get array length of a non-array"),
+        _ => refused("cannot get array length of a scalar"),
+    }
+}
+
+/// The function that a call is in SQL: the array of its rows is another's.
+fn called<'a>(call: &'a Call) -> &'a str {
+    let name = call.returns.name();
+    let name = name.strip_prefix(ROWS_OF).unwrap_or(name);
+    name.strip_suffix("_key").or(name.strip_suffix("_value")).unwrap_or(name)
+}
+
+fn elements(call: &Call, as_text: bool) -> Result<ArrayRef> {
+    let name = called(call);
+    let of_jsonb = name.starts_with("jsonb");
+    call.text_lists(each1(call.text(0), |value| {
+        let value = values::trimmed(value);
+        match kind(value) {
+            json::Kind::Array => Ok(Some(items(value).map(|item| leave(Some(item), as_text).map(Cow::into_owned)).collect())),
+            json::Kind::Object if of_jsonb => refused("cannot extract elements from an object"),
+            json::Kind::Object => refused(format!("cannot call {name} on a non-array")),
+            _ if of_jsonb => refused("cannot extract elements from a scalar"),
+            _ => refused(format!("cannot call {name} on a scalar")),
+        }
+    }))
+}
+
+/// The members of an object that is given as rows.
+fn member_rows<'a>(name: &str, value: &'a str) -> std::result::Result<impl Iterator<Item = (&'a str, &'a str)>, SqlError> {
+    let value = values::trimmed(value);
+    let is_keys = name.ends_with("object_keys");
+    match kind(value) {
+        json::Kind::Object => Ok(members(value)),
+        json::Kind::Array if is_keys => refused(format!("cannot call {name} on an array")),
+        _ if is_keys => refused(format!("cannot call {name} on a scalar")),
+        _ if name.starts_with("jsonb") => refused(format!("cannot call {name} on a non-object")),
+        json::Kind::Array => refused("cannot deconstruct an array as an object"),
+        _ => refused("cannot deconstruct a scalar"),
+    }
+}
+
+fn keys(call: &Call) -> Result<ArrayRef> {
+    let name = called(call);
+    call.text_lists(each1(call.text(0), |value| {
+        Ok(Some(member_rows(name, value)?.map(|(key, _)| Some(json::plain(key).into_owned())).collect()))
+    }))
+}
+
+fn member_values(call: &Call, as_text: bool) -> Result<ArrayRef> {
+    let name = called(call);
+    call.text_lists(each1(call.text(0), |value| {
+        Ok(Some(member_rows(name, value)?.map(|(_, value)| leave(Some(value), as_text).map(Cow::into_owned)).collect()))
+    }))
+}
+
+/// Row by row over values and paths.
+pub(crate) fn each_path<'c, R>(
+    call: &'c Call,
+    path: usize,
+    f: impl Fn(usize, &'c str, &[Option<String>]) -> Row<R>,
+) -> Result<impl Iterator<Item = Row<R>>> {
+    let (documents, mut paths) = (call.text(0), Paths::of(&call.arrays[path])?);
+    let has_null = move |row: usize| call.arrays.iter().any(|array| array.is_null(row));
+    Ok((0..call.rows).map(move |row| match paths.at(row)? {
+        Some(path) if !has_null(row) => f(row, documents.value(row), path),
+        _ => Ok(None),
+    }))
+}

@@ -1,0 +1,154 @@
+//! Dates and times that a path makes of strings.
+
+use std::cmp::Ordering;
+
+use crate::SqlError;
+use crate::functions::datetime::calendar::{DAY, SECOND, days_in_month};
+use crate::functions::datetime::to_char::read_moment;
+use crate::values::datetime::{days_from_civil, local_to_utc, write_date, write_time};
+use crate::values::{Style, TimeContext};
+
+/// Microseconds since 1970 or midnight by the clock that was read, and seconds east of UTC where the text has them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Moment {
+    Date(i64),
+    Time(i64),
+    Timetz(i64, i64),
+    Timestamp(i64),
+    Timestamptz(i64, i64),
+}
+
+use Moment::{Date, Time, Timestamp, Timestamptz, Timetz};
+
+impl Moment {
+    /// By the forms of ISO 8601 that Postgres tries: a date, a time, or both with a blank or `T`, and an offset after a time.
+    pub(super) fn read(text: &str) -> Option<Moment> {
+        let (date, time) = match text.split_once([' ', 'T']) {
+            Some((date, time)) if date.contains('-') && !date.contains(':') => (Some(date), Some(time)),
+            _ if text.contains(':') => (None, Some(text)),
+            _ => (Some(text), None),
+        };
+        let date = match date {
+            Some(date) => Some(read_date(date)?),
+            None => None,
+        };
+        let time = match time {
+            Some(time) => Some(read_time(time)?),
+            None => None,
+        };
+        Some(match (date, time) {
+            (Some(date), None) => Date(date),
+            (None, Some((time, None))) => Time(time),
+            (None, Some((time, Some(east)))) => Timetz(time, east),
+            (Some(date), Some((time, None))) => Timestamp(date.checked_add(time)?),
+            (Some(date), Some((time, Some(east)))) => Timestamptz(date.checked_add(time)?, east),
+            (None, None) => return None,
+        })
+    }
+
+    /// By a pattern, whose fields say what it is.
+    pub(super) fn read_by(text: &str, pattern: &str) -> Result<Moment, SqlError> {
+        let upper = pattern.to_uppercase();
+        let has = |fields: &[&str]| fields.iter().any(|field| upper.contains(field));
+        let (micros, east) = read_moment(text, pattern)?;
+        let midnight = micros.div_euclid(DAY) * DAY;
+        let is_date = has(&["Y", "MM", "MON", "DD", "J", "Q", "WW", "CC"]);
+        let is_time = has(&["HH", "MI", "SS", "MS", "US", "AM", "PM", "FF"]);
+        Ok(match (is_date, is_time, east.filter(|_| has(&["TZ", "OF"]))) {
+            (true, false, _) => Date(midnight),
+            (false, _, None) => Time(micros - midnight),
+            (false, _, Some(east)) => Timetz(micros - midnight, east),
+            (true, true, None) => Timestamp(micros),
+            (true, true, Some(east)) => Timestamptz(micros, east),
+        })
+    }
+
+    pub(super) fn type_name(self) -> &'static str {
+        match self {
+            Date(_) => "date",
+            Time(_) => "time without time zone",
+            Timetz(..) => "time with time zone",
+            Timestamp(_) => "timestamp without time zone",
+            Timestamptz(..) => "timestamp with time zone",
+        }
+    }
+
+    /// As JSON has it.
+    pub(super) fn shown(self) -> String {
+        let mut out = vec![];
+        let date = |micros: i64, out: &mut Vec<u8>| write_date(micros.div_euclid(DAY) as i32, Style::default(), out);
+        match self {
+            Date(micros) => date(micros, &mut out),
+            Time(micros) | Timetz(micros, _) => write_time(micros, &mut out),
+            Timestamp(micros) | Timestamptz(micros, _) => {
+                date(micros, &mut out);
+                out.push(b'T');
+                write_time(micros.rem_euclid(DAY), &mut out);
+            }
+        }
+        let mut text = String::from_utf8_lossy(&out).into_owned();
+        if let Timetz(_, east) | Timestamptz(_, east) = self {
+            let minutes = east.abs() / 60;
+            text.push_str(&format!("{}{:02}:{:02}", if east < 0 { '-' } else { '+' }, minutes / 60, minutes % 60));
+        }
+        text
+    }
+
+    /// `None` for what cannot be compared. Whether the session's zone may be between the two is for the caller's caller to say.
+    pub(super) fn compare(self, other: Moment, uses_zone: bool, home: &TimeContext<'_>) -> Result<Option<Ordering>, SqlError> {
+        let zoned = |micros: i64, from: &str, to: &str| {
+            if !uses_zone {
+                let message = format!("cannot convert value from {from} to {to} without time zone usage");
+                return Err(SqlError::new("0A000", message).with_hint("Use *_tz() function for time zone support."));
+            }
+            Ok(local_to_utc(micros, home.zone()).unwrap_or(micros))
+        };
+        let utc = |micros: i64, east: i64| micros - east * SECOND;
+        Ok(match (self, other) {
+            (Date(one) | Timestamp(one), Date(other) | Timestamp(other)) | (Time(one), Time(other)) => Some(one.cmp(&other)),
+            (Timestamptz(one, east), Timestamptz(other, east_of_other)) => Some(utc(one, east).cmp(&utc(other, east_of_other))),
+            (Timetz(one, east), Timetz(other, east_of_other)) => {
+                Some(utc(one, east).cmp(&utc(other, east_of_other)).then(east_of_other.cmp(&east)))
+            }
+            (Date(one), Timestamptz(other, east)) => Some(zoned(one, "date", "timestamptz")?.cmp(&utc(other, east))),
+            (Timestamp(one), Timestamptz(other, east)) => Some(zoned(one, "timestamp", "timestamptz")?.cmp(&utc(other, east))),
+            (Time(one), Timetz(other, east)) => Some(zoned(one, "time", "timetz")?.cmp(&utc(other, east))),
+            (Timestamptz(..), Date(_) | Timestamp(_)) | (Timetz(..), Time(_)) => {
+                other.compare(self, uses_zone, home)?.map(Ordering::reverse)
+            }
+            _ => None,
+        })
+    }
+}
+
+fn number(text: &str, digits: std::ops::RangeInclusive<usize>) -> Option<i64> {
+    (digits.contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())).then(|| text.parse().ok())?
+}
+
+fn read_date(text: &str) -> Option<i64> {
+    let mut parts = text.split('-');
+    let (year, month, day) = (number(parts.next()?, 1..=6)?, number(parts.next()?, 1..=2)?, number(parts.next()?, 1..=2)?);
+    let is_day = (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
+    (is_day && parts.next().is_none()).then(|| days_from_civil(year, month as u32, day as u32).checked_mul(DAY))?
+}
+
+fn read_time(text: &str) -> Option<(i64, Option<i64>)> {
+    let (clock, zone) = match text.find(['+', '-']) {
+        Some(sign) => (text[..sign].trim_end(), Some(&text[sign..])),
+        None => (text, None),
+    };
+    let mut parts = clock.split(':');
+    let (hour, minute, second) = (number(parts.next()?, 1..=2)?, number(parts.next()?, 1..=2)?, number(parts.next()?, 1..=2)?);
+    if hour > 23 || minute > 59 || second > 59 || parts.next().is_some() {
+        return None;
+    }
+    let east = match zone {
+        Some(zone) => {
+            let (hours, minutes) = zone[1..].split_once(':').unwrap_or((&zone[1..], "0"));
+            let east = number(hours, 1..=2)? * 3600 + number(minutes, 1..=2)? * 60;
+            Some(if zone.starts_with('-') { -east } else { east })
+        }
+        None => None,
+    };
+    Some(((hour * 3600 + minute * 60 + second) * SECOND, east))
+}

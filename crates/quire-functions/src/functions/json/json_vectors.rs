@@ -1,0 +1,91 @@
+//! `json_to_tsvector` and `jsonb_to_tsvector`: the words of those parts of a document that are asked for.
+
+use std::borrow::Cow;
+
+use arrow::array::{Array as _, ArrayRef};
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::text::text_search::configured;
+use crate::{SqlError, json};
+
+use Kind::{Json, Jsonb, Text, Tsvector};
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    let udf = |name, document| {
+        let with_config: &'static [Kind] = if document == Json { &[Text, Json, Jsonb] } else { &[Text, Jsonb, Jsonb] };
+        let without: &'static [Kind] = if document == Json { &[Json, Jsonb] } else { &[Jsonb, Jsonb] };
+        Function::udf(name, vec![form(with_config, Gives::Is(Tsvector), vectors), form(without, Gives::Is(Tsvector), vectors)])
+    };
+    vec![udf("json_to_tsvector", Json), udf("jsonb_to_tsvector", Jsonb)]
+}
+
+fn vectors(call: &Call) -> Result<ArrayRef> {
+    let last = call.arrays.len() - 1;
+    let asked = call.text(last);
+    configured(call, last - 1, |config, document, row| {
+        if asked.is_null(row) {
+            return Ok(None);
+        }
+        let parts = Parts::asked(asked.value(row))?;
+        let mut words = vec![];
+        parts.of(document.trim_start(), &mut words);
+        Ok(Some(config.vector(words.iter().map(AsRef::as_ref))?.write()))
+    })
+}
+
+/// What of a document counts.
+#[derive(Default)]
+struct Parts {
+    strings: bool,
+    numbers: bool,
+    booleans: bool,
+    keys: bool,
+}
+
+impl Parts {
+    /// `"all"`, or `["string", "key"]`.
+    fn asked(filter: &str) -> std::result::Result<Parts, SqlError> {
+        const KNOWN: &str = "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
+        let mut parts = Parts::default();
+        let mut add = |part: &str| {
+            if json::kind(part) != json::Kind::String {
+                return Err(SqlError::new("22023", "flag array element is not a string").with_hint(KNOWN));
+            }
+            match json::plain(part).to_lowercase().as_str() {
+                "all" => parts = Parts { strings: true, numbers: true, booleans: true, keys: true },
+                "string" => parts.strings = true,
+                "numeric" => parts.numbers = true,
+                "boolean" => parts.booleans = true,
+                "key" => parts.keys = true,
+                _ => {
+                    let message = format!("wrong flag in flag array: \"{}\"", json::plain(part));
+                    return Err(SqlError::new("22023", message).with_hint(KNOWN));
+                }
+            }
+            Ok(())
+        };
+        match json::kind(filter) {
+            json::Kind::Object => return Err(SqlError::new("22023", "wrong flag type, only arrays and scalars are allowed")),
+            json::Kind::Array => json::items(filter).try_for_each(add)?,
+            _ => add(filter)?,
+        }
+        Ok(parts)
+    }
+
+    fn of<'a>(&self, value: &'a str, found: &mut Vec<Cow<'a, str>>) {
+        match json::kind(value) {
+            json::Kind::String if self.strings => found.push(json::plain(value)),
+            json::Kind::Number if self.numbers => found.push(value.trim_end().into()),
+            json::Kind::Bool if self.booleans => found.push(value.trim_end().into()),
+            json::Kind::Array => json::items(value).for_each(|item| self.of(item, found)),
+            json::Kind::Object => json::members(value).for_each(|(key, item)| {
+                found.extend(self.keys.then(|| json::plain(key)));
+                self.of(item, found);
+            }),
+            _ => {}
+        }
+    }
+}

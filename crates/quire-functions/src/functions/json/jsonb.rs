@@ -1,0 +1,204 @@
+//! Functions of `jsonb` values as wholes: how they compare, what contains what, and values made of others.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
+use arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+
+use super::json_parts::{Paths, each_path};
+use crate::SqlError;
+use crate::functions::base::column_builders::{Row, bools};
+use crate::functions::base::native::{Call, plain};
+use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
+use crate::json::{self, Change, Key, contains, items, kind, member};
+
+use Kind::{Bool, Int4, Jsonb, Text};
+
+/// The function that gives what `jsonb` values are compared by.
+pub(crate) const JSONB_KEY: &str = "quire_jsonb_key";
+/// The operator `@>`.
+pub(crate) const CONTAINS: &str = "quire_jsonb_contains";
+
+pub(crate) fn key_function() -> ScalarUDF {
+    let bytes = Gives::By(|_| plain(DataType::BinaryView));
+    Function::udf(
+        JSONB_KEY,
+        vec![form(&[Jsonb], bytes, |call| Ok(jsonb_keys(call.text(0)))), form(&[Text], bytes, |call| Ok(jsonb_keys(call.text(0))))],
+    )
+}
+
+/// The keys by which a column's values compare.
+pub(crate) fn jsonb_keys(column: &arrow::array::StringViewArray) -> ArrayRef {
+    let mut keys = BinaryViewBuilder::with_capacity(column.len());
+    let mut key = vec![];
+    for value in column {
+        match value {
+            Some(value) => {
+                key.clear();
+                json::sort_key(value, &mut key);
+                keys.append_value(&key);
+            }
+            None => keys.append_null(),
+        }
+    }
+    Arc::new(keys.finish())
+}
+
+/// What operators are planned as.
+pub(crate) fn operators() -> Vec<ScalarUDF> {
+    vec![
+        key_function(),
+        Function::udf(
+            CONTAINS,
+            vec![form(&[Jsonb, Jsonb], Gives::Is(Bool), |call| {
+                bools(each2(call.text(0), call.text(1), |value, part| Ok(Some(contains(value, part)))))
+            })],
+        ),
+        Function::udf(
+            "quire_jsonb_has",
+            vec![form(&[Jsonb, Text], Gives::Is(Bool), |call| {
+                bools(each2(call.text(0), call.text(1), |value, key| Ok(Some(has(value, key)))))
+            })],
+        ),
+        Function::udf("quire_jsonb_has_any", of_keys(Bool, |call| has_each(call, true))),
+        Function::udf("quire_jsonb_has_all", of_keys(Bool, |call| has_each(call, false))),
+        Function::udf(
+            "quire_jsonb_concat",
+            vec![form(&[Jsonb, Jsonb], Gives::Is(Jsonb), |call| {
+                call.texts(each2(call.text(0), call.text(1), |one, other| json::concatenated(one, other).map(Some)))
+            })],
+        ),
+        Function::udf(
+            "quire_jsonb_delete",
+            vec![
+                form(&[Jsonb, Text], Gives::Is(Jsonb), |call| {
+                    call.texts(each2(call.text(0), call.text(1), |value, key| json::delete_keys(value, [key]).map(Some)))
+                }),
+                form(&[Jsonb, Int4], Gives::Is(Jsonb), |call| {
+                    call.texts(each2(call.text(0), call.int4(1), |value, place| json::delete_at(value, place).map(Some)))
+                }),
+                form(&[Jsonb, Kind::Array], Gives::Is(Jsonb), |call| {
+                    call.texts(each_path(call, 1, |_, value, keys| {
+                        json::delete_keys(value, keys.iter().flatten().map(String::as_str)).map(Some)
+                    })?)
+                }),
+            ],
+        ),
+        Function::udf(
+            "quire_jsonb_delete_path",
+            of_keys(Jsonb, |call| call.texts(each_path(call, 1, |_, value, path| json::delete_path(value, path).map(Some))?)),
+        ),
+        Function::udf("quire_jsonb_assign", vec![variadic(&[Jsonb, Jsonb, Text], Gives::Is(Jsonb), assign)]),
+    ]
+}
+
+/// Forms for a value and an array of texts, which may be in quotes.
+fn of_keys(gives: Kind, run: fn(&Call) -> Result<ArrayRef>) -> Vec<crate::functions::base::overloads::Form> {
+    vec![form(&[Jsonb, Kind::Array], Gives::Is(gives), run), form(&[Jsonb, Text], Gives::Is(gives), run)]
+}
+
+/// Functions that are called by name.
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    let set = |name, run: fn(&Call) -> Result<ArrayRef>| {
+        let gives = Gives::Is(Jsonb);
+        Function::udf(name, vec![form(&[Jsonb, Kind::Array, Jsonb, Bool], gives, run)])
+    };
+    vec![
+        set("jsonb_set", |call| changed(call, |create| if create { Change::Create } else { Change::Replace }, true)),
+        set("jsonb_insert", |call| changed(call, |after| if after { Change::InsertAfter } else { Change::InsertBefore }, false)),
+        Function::udf("jsonb_set_lax", vec![form(&[Jsonb, Kind::Array, Jsonb, Bool, Text], Gives::Is(Jsonb), set_lax)]),
+        Function::udf(
+            "jsonb_pretty",
+            vec![form(&[Jsonb], Gives::Is(Text), |call| call.texts(each1(call.text(0), |value| Ok(Some(json::pretty(value))))))],
+        ),
+        Function::udf(
+            "jsonb_strip_nulls",
+            vec![form(&[Jsonb], Gives::Is(Jsonb), |call| call.texts(each1(call.text(0), |value| Ok(Some(json::without_nulls(value))))))],
+        ),
+    ]
+}
+
+/// `value ? key`: an object has it as a key, an array as a string, and a string is it.
+fn has(value: &str, key: &str) -> bool {
+    match kind(value) {
+        json::Kind::Object => member(value, &Key::of(key), true).is_some(),
+        json::Kind::Array => items(value).any(|item| kind(item) == json::Kind::String && json::plain(item) == key),
+        json::Kind::String => json::plain(value) == key,
+        _ => false,
+    }
+}
+
+fn has_each(call: &Call, any: bool) -> Result<ArrayRef> {
+    bools(each_path(call, 1, |_, value, keys| {
+        let mut keys = keys.iter().flatten();
+        Ok(Some(if any { keys.any(|key| has(value, key)) } else { keys.all(|key| has(value, key)) }))
+    })?)
+}
+
+/// `jsonb_set` and `jsonb_insert`, by what their last argument says; `default` when it is not there.
+fn changed(call: &Call, change: fn(bool) -> Change, default: bool) -> Result<ArrayRef> {
+    let new = call.text(2);
+    call.texts(each_path(call, 1, |row, value, path| {
+        let said = call.arrays.get(3).map_or(default, |array| array.as_boolean().value(row));
+        json::set(value, path, new.value(row), change(said)).map(Some)
+    })?)
+}
+
+fn set_lax(call: &Call) -> Result<ArrayRef> {
+    let (documents, new, mut paths) = (call.text(0), call.text(2), Paths::of(&call.arrays[1])?);
+    call.texts((0..call.rows).map(|row| {
+        let creates = call.arrays.get(3).map(|array| array.is_valid(row).then(|| array.as_boolean().value(row)));
+        let (Some(path), Some(creates)) = (paths.at(row)?.filter(|_| documents.is_valid(row)), creates.unwrap_or(Some(true))) else {
+            return Ok(None);
+        };
+        let (value, change) = (documents.value(row), if creates { Change::Create } else { Change::Replace });
+        if new.is_valid(row) {
+            return json::set(value, path, new.value(row), change).map(Some);
+        }
+        let treatment = match call.arrays.get(4).map(|array| array.as_string_view()) {
+            Some(said) if said.is_null(row) => None,
+            Some(said) => Some(said.value(row)),
+            None => Some("use_json_null"),
+        };
+        if_null(value, path, change, treatment)
+    }))
+}
+
+/// What `jsonb_set_lax` makes of a new value that is NULL.
+fn if_null(value: &str, path: &[Option<String>], change: Change, treatment: Option<&str>) -> Row<String> {
+    match treatment {
+        Some("use_json_null") => json::set(value, path, "null", change).map(Some),
+        Some("delete_key") => json::delete_path(value, path).map(Some),
+        Some("return_target") => Ok(Some(value.to_string())),
+        Some("raise_exception") => {
+            let error = SqlError::new("22004", "JSON value must not be null")
+                .with_detail("Exception was raised because null_value_treatment is \"raise_exception\".");
+            Err(error.with_hint("To avoid, either change the null_value_treatment argument or ensure that an SQL NULL is not passed."))
+        }
+        _ => Err(SqlError::new(
+            "22023",
+            "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", or \"raise_exception\"",
+        )),
+    }
+}
+
+/// `value[…] = new`, where NULL is a null.
+fn assign(call: &Call) -> Result<ArrayRef> {
+    let (documents, new) = (call.text(0), call.text(1));
+    call.texts((0..call.rows).map(|row| {
+        let mut path = vec![];
+        for step in 2..call.arrays.len() {
+            if call.arrays[step].is_null(row) {
+                return Err(SqlError::new("22004", "jsonb subscript in assignment must not be null"));
+            }
+            path.push(Some(call.text(step).value(row).to_string()));
+        }
+        if documents.is_null(row) {
+            return Ok(None);
+        }
+        let new = if new.is_valid(row) { new.value(row) } else { "null" };
+        json::set(documents.value(row), &path, new, Change::Assign).map(Some)
+    }))
+}

@@ -1,0 +1,31 @@
+//! Documents: `json`, `jsonb` and `hstore`.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod building;
+pub(crate) mod document_parts;
+pub(crate) mod hstore;
+pub(crate) mod json_parts;
+pub(crate) mod json_path;
+pub(crate) mod json_vectors;
+pub(crate) mod jsonb;
+pub(crate) mod path_conditions;
+
+pub use building::as_json;
+pub use document_parts::{MemberOfDocument, member_of_document, members_contained, part_of_document};
+pub use path_conditions::path_by_members;
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![];
+    all.extend(json_parts::operators());
+    all.extend(jsonb::operators());
+    all.extend(json_path::operators());
+    all.extend(hstore::udfs());
+    all.extend(building::udfs());
+    all.extend(json_parts::udfs());
+    all.extend(jsonb::udfs());
+    all.extend(json_path::udfs());
+    all.extend(json_vectors::udfs());
+    all
+}

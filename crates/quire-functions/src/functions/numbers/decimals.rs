@@ -1,0 +1,60 @@
+//! The functions that let a numeric stay a Decimal128 although its scale differs by row, or its sum needs more than 38 digits.
+
+use std::sync::Arc;
+
+use arrow::array::ArrayRef;
+use arrow::compute::binary;
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Decimal128Type, Int32Type};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::ScalarUDF;
+
+use super::exact::Numerics;
+use crate::functions::base::native::{Call, plain};
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::values::exact::{Cut, Short};
+
+/// `quire_with_scale(decimal, scale)`: the numeric that has the decimal's value and shows this scale.
+pub const WITH_SCALE: &str = "quire_with_scale";
+/// The scale of the quotient of two decimals.
+pub const QUOTIENT_SCALE: &str = "quire_quotient_scale";
+/// The two signed numbers for which a decimal's unscaled value is `high * 2^64 + low`.
+pub const HALVES: [&str; 2] = ["quire_high_half", "quire_low_half"];
+/// The digits of one of the [`HALVES`].
+pub const HALF_DIGITS: u8 = 19;
+
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let half = Gives::By(|_| plain(DataType::Decimal128(HALF_DIGITS, 0)));
+    vec![
+        Function::udf(WITH_SCALE, vec![form(&[Kind::Numeric, Kind::Int4], Gives::Is(Kind::Exact), with_scale)]),
+        Function::udf(QUOTIENT_SCALE, vec![form(&[Kind::Numeric, Kind::Numeric], Gives::Is(Kind::Int4), quotient_scale)]),
+        Function::udf(HALVES[0], vec![form(&[Kind::Numeric], half, |call| halves(call, |value| (value >> 64) + ((value >> 63) & 1)))]),
+        Function::udf(HALVES[1], vec![form(&[Kind::Numeric], half, |call| halves(call, |value| i128::from(value as i64)))]),
+    ]
+}
+
+/// A numeric constant as a Decimal128 of its own scale and the least precision, if there is one.
+pub fn narrowest(value: &ScalarValue) -> Option<ScalarValue> {
+    let Short { unscaled, scale } = match value {
+        ScalarValue::LargeBinary(Some(bytes)) => Short::read(bytes)?,
+        ScalarValue::Decimal128(Some(unscaled), _, scale) => Short { unscaled: *unscaled, scale: *scale as usize },
+        _ => return None,
+    };
+    let precision = scale.max(unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1);
+    (precision <= usize::from(DECIMAL128_MAX_PRECISION)).then_some(ScalarValue::Decimal128(Some(unscaled), precision as u8, scale as i8))
+}
+
+fn with_scale(call: &Call) -> Result<ArrayRef> {
+    let (values, scales) = (Numerics::of(&call.arrays[0]), call.int4(1));
+    let scale = |row: usize| i64::from(scales.value(row));
+    call.short_or_long(&|row| values.short(row)?.cut(scale(row), Cut::Round), &|row| Ok(values.long(row).cut(scale(row), Cut::Round)))
+}
+
+fn quotient_scale(call: &Call) -> Result<ArrayRef> {
+    let [left, right] = [0, 1].map(|at| call.numeric(at).scale() as usize);
+    let scale = |a, b| Short { unscaled: a, scale: left }.quotient_scale(Short { unscaled: b, scale: right }) as i32;
+    Ok(Arc::new(binary::<_, _, _, Int32Type>(call.numeric(0), call.numeric(1), scale)?))
+}
+
+fn halves(call: &Call, half: impl Fn(i128) -> i128) -> Result<ArrayRef> {
+    Ok(Arc::new(call.numeric(0).unary::<_, Decimal128Type>(half).with_precision_and_scale(HALF_DIGITS, 0)?))
+}

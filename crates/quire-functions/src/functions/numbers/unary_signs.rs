@@ -1,0 +1,26 @@
+//! `- x`. DataFusion's negation takes the least integer for its own opposite, and makes a NaN that is less than all numbers.
+
+use arrow::array::ArrayRef;
+use arrow::compute::kernels::numeric::neg;
+use arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+
+use crate::SqlError;
+use crate::functions::base::native::{Call, plain, shown_type, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
+use crate::values::with_one_nan;
+
+pub(crate) fn udfs() -> [ScalarUDF; 1] {
+    [Function::udf("quire_negative", vec![form(&[Kind::Any], Gives::By(|args| plain(args.arg_fields[0].data_type().clone())), negated)])]
+}
+
+fn negated(call: &Call) -> Result<ArrayRef> {
+    let ty = call.returns.data_type();
+    let code = match ty {
+        DataType::LargeBinary => return call.exacts(each1(call.exact(0), |value| Ok(Some(value.negated())))),
+        DataType::Interval(_) => "22008",
+        _ => "22003",
+    };
+    neg(&call.arrays[0]).map(with_one_nan).map_err(|_| sql_error(SqlError::new(code, format!("{} out of range", shown_type(ty)))))
+}

@@ -1,0 +1,14 @@
+//! Records and values of composite types.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod records;
+pub(crate) mod subqueries;
+
+pub use records::{ATTRIBUTE, PART_TEXT, RECORD, SET_ATTRIBUTE, input_text};
+pub use subqueries::{first_row, only_value, present};
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    records::udfs()
+}

@@ -1,0 +1,199 @@
+//! Rows and values of composite types: how they are made, their fields, and rows made of JSON.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringViewBuilder, StructArray, new_empty_array};
+use arrow::compute::{cast, take};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::Result;
+use datafusion::error::DataFusionError;
+use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
+use quire_types::{AttributeDef, SqlType, TypeId};
+
+use super::subqueries::present;
+use crate::SqlError;
+use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
+use crate::functions::casts::representations::PINNED;
+use crate::json::{self, items, kind, member};
+use crate::values::{self, TimeContext, ValueError};
+
+use Kind::{Any, Bool, Json, Jsonb, Text};
+
+/// The function that gives what the input function of its second argument's type takes for a part of a document.
+pub const PART_TEXT: &str = "quire_part_text";
+/// The struct of the arguments.
+pub const RECORD: &str = "quire_record";
+/// `quire_attribute(row, place)`: a field of a row.
+pub const ATTRIBUTE: &str = "quire_attribute";
+/// `quire_set_attribute(row, value, place)`: a composite value with one field replaced.
+pub const SET_ATTRIBUTE: &str = "quire_set_attribute";
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    let populate = |name, document| Function::of(name, Volatility::Stable, vec![form(document, Gives::By(row_type), populated)]);
+    vec![
+        Function::udf(RECORD, vec![variadic(&[Any], PINNED, of_fields)]),
+        Function::of(ATTRIBUTE, Volatility::Stable, vec![form(&[Any, Kind::Int4], PINNED, one_field)]),
+        Function::of(SET_ATTRIBUTE, Volatility::Stable, vec![form(&[Any, Any, Kind::Int4], PINNED, with_field)]),
+        Function::of("quire_is_null_row", Volatility::Stable, vec![form(&[Any], Gives::Is(Bool), is_null)]),
+        Function::of("quire_is_whole_row", Volatility::Stable, vec![form(&[Any], Gives::Is(Bool), is_not_null)]),
+        Function::of(PART_TEXT, Volatility::Stable, vec![form(&[Json, Any], Gives::Is(Text), part_text)]),
+        populate("json_populate_record", &[Any, Json]),
+        populate("jsonb_populate_record", &[Any, Jsonb]),
+    ]
+}
+
+fn refused(error: ValueError) -> DataFusionError {
+    sql_error(SqlError::from(error))
+}
+
+/// The composite type that a column is of.
+fn type_of(field: &Field) -> Option<TypeId> {
+    match SqlType::of_rows(field).or_else(|| SqlType::of_field(field)) {
+        Some(SqlType::Composite(id)) => Some(id),
+        _ => None,
+    }
+}
+
+// --- parts --------------------------------------------------------------------------------------
+
+fn of_fields(call: &Call) -> Result<ArrayRef> {
+    let DataType::Struct(fields) = call.returns.data_type() else { return Err(DataFusionError::Internal("a row is a struct".into())) };
+    Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), call.arrays.clone(), None, call.rows)?))
+}
+
+/// The place that a call's last argument gives; `None` in a batch without rows.
+fn place(call: &Call) -> Option<usize> {
+    call.int4(call.arrays.len() - 1).values().first().map(|place| *place as usize)
+}
+
+/// The composite type of the first argument, and the name of the attribute at a place.
+fn attribute(call: &Call, place: usize) -> Result<(TypeId, String)> {
+    let id = type_of(&call.fields[0]).ok_or_else(|| DataFusionError::Internal("only rows have fields".into()))?;
+    let attributes = call.home.attributes(id).map_err(refused)?;
+    let found = attributes.iter().filter(|attribute| !attribute.is_dropped).nth(place);
+    Ok((id, found.ok_or_else(|| DataFusionError::Internal("a composite type has lost an attribute".into()))?.name.clone()))
+}
+
+fn one_field(call: &Call) -> Result<ArrayRef> {
+    let Some(place) = place(call) else { return Ok(new_empty_array(call.returns.data_type())) };
+    if let Some(rows) = call.arrays[0].as_struct_opt() {
+        return Ok(take(rows.column(place), &present(rows), None)?);
+    }
+    let (id, name) = attribute(call, place)?;
+    values::part(&call.arrays[0], id, &name, call.home).map_err(refused)
+}
+
+fn with_field(call: &Call) -> Result<ArrayRef> {
+    let Some(place) = place(call) else { return Ok(new_empty_array(call.returns.data_type())) };
+    let (id, name) = attribute(call, place)?;
+    values::with_part(&call.arrays[0], id, &name, &call.arrays[1], call.home).map_err(refused)
+}
+
+fn is_null(call: &Call) -> Result<ArrayRef> {
+    judged(call, |parts, row| parts.is_null(row) || parts.columns().iter().all(|column| column.is_null(row)))
+}
+
+fn is_not_null(call: &Call) -> Result<ArrayRef> {
+    judged(call, |parts, row| parts.is_valid(row) && parts.columns().iter().all(|column| column.is_valid(row)))
+}
+
+fn judged(call: &Call, judge: impl Fn(&StructArray, usize) -> bool) -> Result<ArrayRef> {
+    let parts = as_structs(&call.arrays[0], &call.fields[0], call.home)?;
+    let parts = parts.as_struct();
+    Ok(Arc::new((0..call.rows).map(|row| Some(judge(parts, row))).collect::<BooleanArray>()))
+}
+
+fn as_structs(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef> {
+    match type_of(field) {
+        _ if matches!(array.data_type(), DataType::Struct(_)) => Ok(array.clone()),
+        Some(id) => values::parts(array, id, home).map_err(refused),
+        None => Err(DataFusionError::Internal("only rows have parts".into())),
+    }
+}
+
+// --- JSON ---------------------------------------------------------------------------------------
+
+/// The type of the first argument, which says what is wanted.
+fn row_type(args: &ReturnFieldArgs) -> Result<Field> {
+    match type_of(&args.arg_fields[0]).filter(|id| *id != TypeId::RECORD) {
+        Some(id) => Ok(SqlType::Composite(id).field("", true)),
+        None => {
+            let error = SqlError::new("42804", "first argument of json_populate_record must be a row type");
+            Err(sql_error(error.with_hint("Cast it to one: json_populate_record(NULL::address, ...).")))
+        }
+    }
+}
+
+fn populated(call: &Call) -> Result<ArrayRef> {
+    let Some(SqlType::Composite(id)) = SqlType::of_field(call.returns) else {
+        return Err(DataFusionError::Internal("a row is made of a composite type".into()));
+    };
+    let bases = match call.arrays[0].data_type() {
+        DataType::Struct(_) => values::composed(&call.arrays[0], &call.fields[0], id, values::Way::Cast, call.home).map_err(refused)?,
+        _ => cast(&call.arrays[0], &DataType::Utf8View)?,
+    };
+    let mut rows = StringViewBuilder::with_capacity(call.rows);
+    for (base, document) in bases.as_string_view().iter().zip(call.text(1)) {
+        match document {
+            Some(document) => rows.append_value(row_of(document, id, base, call).map_err(refused)?),
+            None => rows.append_option(base),
+        }
+    }
+    Ok(Arc::new(rows.finish()))
+}
+
+/// The members of an object as the parts that are called like them.
+fn row_of(document: &str, id: TypeId, base: Option<&str>, call: &Call) -> std::result::Result<String, ValueError> {
+    let document = values::trimmed(document);
+    if kind(document) != json::Kind::Object {
+        let what = if kind(document) == json::Kind::Array { "an array" } else { "a scalar" };
+        return Err(ValueError::new("22023", format!("cannot call {} on {what}", call.returns.name())));
+    }
+    values::filled(id, base, call.home, |attribute: &AttributeDef| {
+        let found = member(document, &json::Key::of(&attribute.name), false);
+        found.map(|value| input_text(value, attribute.ty, call.home)).transpose()
+    })
+}
+
+fn part_text(call: &Call) -> Result<ArrayRef> {
+    let ty = SqlType::of_rows(&call.fields[1]).or_else(|| SqlType::of_field(&call.fields[1])).unwrap_or(SqlType::Text);
+    call.texts(call.text(0).iter().map(|part| match part {
+        Some(part) => Ok(input_text(part, ty, call.home)?),
+        None => Ok(None),
+    }))
+}
+
+/// What the input function of a type is given for a part of a document: NULL for null.
+pub fn input_text(value: &str, ty: SqlType, home: &TimeContext<'_>) -> std::result::Result<Option<String>, ValueError> {
+    let value = values::trimmed(value);
+    Ok(match (kind(value), ty) {
+        (json::Kind::Null, _) => None,
+        (_, SqlType::Json | SqlType::Jsonb) => Some(value.to_string()),
+        (json::Kind::String, _) => Some(json::plain(value).into_owned()),
+        (json::Kind::Array, SqlType::Array(item)) => {
+            // JSON has no other way to write several dimensions.
+            let are_lists =
+                items(value).any(|part| kind(part) == json::Kind::Array) && !matches!(item.ty(), SqlType::Json | SqlType::Jsonb);
+            let of = if are_lists { ty } else { item.ty() };
+            let items = items(value).map(|part| input_text(part, of, home)).collect::<std::result::Result<Vec<_>, _>>()?;
+            Some(values::array_literal(&items, are_lists))
+        }
+        (json::Kind::Object, SqlType::Hstore) => {
+            let pair = |(key, part)| Ok((json::plain(key).into_owned(), input_text(part, SqlType::Text, home)?));
+            Some(values::hstore::write(values::hstore::ordered(
+                quire_types::json::members(value).map(pair).collect::<std::result::Result<_, ValueError>>()?,
+            )))
+        }
+        (json::Kind::Object, SqlType::Composite(id)) => {
+            let attributes = home.attributes(id)?;
+            let present = attributes.iter().filter(|attribute| !attribute.is_dropped);
+            let parts = present.map(|attribute| match member(value, &json::Key::of(&attribute.name), false) {
+                Some(part) => input_text(part, attribute.ty, home),
+                None => Ok(None),
+            });
+            Some(values::joined(&parts.collect::<std::result::Result<Vec<_>, _>>()?))
+        }
+        _ => Some(value.to_string()),
+    })
+}

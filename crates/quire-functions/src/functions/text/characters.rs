@@ -1,0 +1,76 @@
+//! Counts and positions of characters in UTF-8, a machine word at a time. The standard library is tuned for longer texts than most columns have.
+
+/// The lowest bit of each byte of a word.
+const LOW_BITS: u64 = u64::from_ne_bytes([1; 8]);
+
+#[inline]
+pub(crate) fn is_ascii(bytes: &[u8]) -> bool {
+    let bits = match bytes.len() {
+        0..8 => bytes.iter().fold(0, |bits, byte| bits | u64::from(*byte)),
+        8..32 => union_of_words::<8>(bytes),
+        _ => union_of_words::<32>(bytes),
+    };
+    bits & (LOW_BITS << 7) == 0
+}
+
+/// The bitwise OR of at least `N` bytes, read `N` at a time. The last read overlaps the one before it, so no single bytes are left.
+#[inline(always)]
+fn union_of_words<const N: usize>(bytes: &[u8]) -> u64 {
+    let union = |block: &[u8]| block.as_chunks::<8>().0.iter().fold(0, |bits, word| bits | u64::from_ne_bytes(*word));
+    let mut bits = union(&bytes[bytes.len() - N..]);
+    for block in bytes.as_chunks::<N>().0 {
+        bits |= union(block);
+    }
+    bits
+}
+
+/// The number of characters.
+#[inline]
+pub(crate) fn count(text: &str) -> usize {
+    if is_ascii(text.as_bytes()) { text.len() } else { text.len() - continuation_bytes(text.as_bytes()) }
+}
+
+/// The number of bytes of the form `10xxxxxx`, which begin no character.
+fn continuation_bytes(bytes: &[u8]) -> usize {
+    let (words, rest) = bytes.as_chunks::<8>();
+    let mut found = 0;
+    for word in words {
+        let word = u64::from_ne_bytes(*word);
+        // The product has the sum of the eight bytes in its highest byte.
+        found += (((word >> 7) & !(word >> 6) & LOW_BITS).wrapping_mul(LOW_BITS) >> 56) as usize;
+    }
+    for byte in rest {
+        found += usize::from(byte & 0xc0 == 0x80);
+    }
+    found
+}
+
+/// The length in bytes of the first `characters` characters, or of the text if it has fewer.
+#[inline]
+pub(crate) fn prefix_bytes(text: &str, characters: usize) -> usize {
+    if characters >= text.len() {
+        return text.len();
+    }
+    if is_ascii(&text.as_bytes()[..characters]) {
+        return characters;
+    }
+    text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{count, is_ascii, prefix_bytes};
+
+    #[test]
+    fn a_wide_character_is_seen_at_every_position() {
+        for (before, after) in (0..70).flat_map(|before| (0..40).map(move |after| (before, after))) {
+            for middle in ["", "ä", "漢😀яя😀"] {
+                let text = format!("{}{middle}{}", "a".repeat(before), " ".repeat(after));
+                assert_eq!((is_ascii(text.as_bytes()), count(&text)), (text.is_ascii(), text.chars().count()), "{text}");
+                for characters in [0, before, before + 1, before + after, usize::MAX] {
+                    assert_eq!(prefix_bytes(&text, characters), text.chars().take(characters).map(char::len_utf8).sum::<usize>(), "{text}");
+                }
+            }
+        }
+    }
+}

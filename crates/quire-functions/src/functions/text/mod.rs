@@ -1,0 +1,32 @@
+//! Character strings.
+
+use datafusion::logical_expr::ScalarUDF;
+
+pub(crate) mod basic;
+pub(crate) mod characters;
+pub(crate) mod parse_ident;
+pub(crate) mod patterns;
+pub(crate) mod regexp;
+pub(crate) mod strings;
+pub(crate) mod text_search;
+pub(crate) mod trigrams;
+pub(crate) mod unicode;
+
+pub use patterns::{like_pattern, similar_pattern};
+pub(crate) use regexp::path_pattern;
+
+/// The scalar functions of this folder.
+pub(super) fn udfs() -> Vec<ScalarUDF> {
+    let mut all = vec![];
+    all.extend(regexp::operators());
+    all.extend(trigrams::operators());
+    all.extend(regexp::udfs());
+    all.extend(patterns::udfs());
+    all.extend(basic::udfs());
+    all.extend(trigrams::udfs());
+    all.extend(unicode::udfs());
+    all.extend(strings::udfs());
+    all.extend(text_search::udfs());
+    all.extend([parse_ident::udf()]);
+    all
+}

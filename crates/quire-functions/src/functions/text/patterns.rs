@@ -1,0 +1,134 @@
+//! Patterns of LIKE … ESCAPE and SIMILAR TO, in the words of those that there are: LIKE with a backslash, and regular expressions.
+
+use arrow::array::ArrayRef;
+use datafusion::common::Result as Planned;
+use datafusion::logical_expr::ScalarUDF;
+
+use crate::SqlError;
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
+
+/// The second argument of these functions is the escape character, or nothing.
+const LIKE_PATTERN: &str = "quire_like_pattern";
+const SIMILAR_PATTERN: &str = "quire_similar_pattern";
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    vec![
+        Function::udf(LIKE_PATTERN, forms(|call| written(call, like_pattern))),
+        Function::udf(SIMILAR_PATTERN, forms(|call| written(call, similar_pattern))),
+    ]
+}
+
+fn forms(run: fn(&Call) -> Planned<ArrayRef>) -> Vec<Form> {
+    vec![form(&[Kind::Text, Kind::Text], Gives::Is(Kind::Text), run)]
+}
+
+fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlError>) -> Planned<ArrayRef> {
+    call.texts(each2(call.text(0), call.text(1), |pattern, escape| {
+        if escape.chars().nth(1).is_some() {
+            return Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character."));
+        }
+        in_words(pattern, escape.chars().next()).map(Some)
+    }))
+}
+
+/// A LIKE pattern with the backslash for its escape character.
+pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
+    let mut out = String::new();
+    let mut characters = pattern.chars();
+    while let Some(c) = characters.next() {
+        if Some(c) == escape {
+            let ends = || SqlError::new("22025", "LIKE pattern must not end with escape character");
+            out.push('\\');
+            out.push(characters.next().ok_or_else(ends)?);
+        } else {
+            if c == '\\' {
+                out.push('\\');
+            }
+            out.push(c);
+        }
+    }
+    Ok(out)
+}
+
+/// SIMILAR TO's pattern as a regular expression over the whole string. The part that `substring` is to give stands between two double quotes with
+/// the escape character before them, and becomes a group.
+pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
+    let mut parts = similar_parts(pattern, escape).into_iter();
+    match (parts.next().unwrap_or_default(), parts.next(), parts.next(), parts.next()) {
+        (whole, None, ..) => Ok(format!("^(?:{})$", whole.greedy)),
+        // What comes first is as short as it can be.
+        (before, Some(wanted), after, None) => {
+            Ok(format!("^(?:{})({})(?:{})$", before.lazy, wanted.greedy, after.unwrap_or_default().greedy))
+        }
+        _ => Err(SqlError::new("2200C", "SQL regular expression may not contain more than two escape-double-quote separators")),
+    }
+}
+
+/// A part of a SIMILAR TO pattern as a regular expression: with the quantifiers as written, and with each preferring the shortest match.
+#[derive(Default)]
+struct Part {
+    greedy: String,
+    lazy: String,
+    ends_in_quantifier: bool,
+}
+
+impl Part {
+    fn push(&mut self, text: &str) {
+        self.greedy.push_str(text);
+        self.lazy.push_str(text);
+        self.ends_in_quantifier = false;
+    }
+
+    fn push_quantifier(&mut self, text: &str) {
+        if self.ends_in_quantifier && text == "?" {
+            return self.greedy.push('?');
+        }
+        self.push(text);
+        self.lazy.push('?');
+        self.ends_in_quantifier = true;
+    }
+}
+
+/// The parts between escaped double quotes.
+fn similar_parts(pattern: &str, escape: Option<char>) -> Vec<Part> {
+    let (mut parts, mut part) = (vec![], Part::default());
+    // The depth of brackets, as in `[[:alpha:]_]`, and the characters since the outermost: a `]` that comes first is a member.
+    let (mut depth, mut opening) = (0, 0);
+    let mut is_in_bound = false;
+    let mut characters = pattern.chars().peekable();
+    while let Some(c) = characters.next() {
+        let mut buffer = [0; 4];
+        let text: &str = c.encode_utf8(&mut buffer);
+        let is_first_member = depth == 1 && opening == 0;
+        opening += usize::from(c != '^' || !part.greedy.ends_with('['));
+        match c {
+            _ if Some(c) == escape => match characters.next() {
+                Some('"') if depth == 0 => parts.push(std::mem::take(&mut part)),
+                Some(next) => part.push(&format!("\\{next}")),
+                None => {}
+            },
+            '\\' => part.push(r"\\"),
+            '[' => {
+                (depth, opening) = (depth + 1, if depth == 0 { 0 } else { opening });
+                part.push(text);
+            }
+            _ if depth > 0 => {
+                depth -= usize::from(c == ']' && !is_first_member);
+                part.push(text);
+            }
+            '%' => part.push_quantifier(".*"),
+            '_' => part.push("."),
+            '(' => part.push("(?:"),
+            '.' | '^' | '$' => part.push(&format!("\\{c}")),
+            '*' | '+' | '?' => part.push_quantifier(text),
+            '}' if std::mem::take(&mut is_in_bound) => part.push_quantifier(text),
+            _ => {
+                is_in_bound |= c == '{' && characters.peek().is_some_and(char::is_ascii_digit);
+                part.push(text);
+            }
+        }
+    }
+    parts.push(part);
+    parts
+}

@@ -1,0 +1,488 @@
+//! Regular expressions: Postgres' functions and options over the regex crate.
+
+use arrow::array::{ArrayRef, ListBuilder, StringViewArray, StringViewBuilder};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::Result;
+use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use parking_lot::Mutex;
+use regex::Regex;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
+
+use super::characters::{self, prefix_bytes};
+use super::patterns::similar_pattern;
+use crate::SqlError;
+use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
+use crate::functions::base::native::{Call, plain, sql_error};
+use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};
+use crate::functions::base::result_limits::Growing;
+
+use expression::{Expression, Found};
+
+use Kind::{Int4, Text};
+
+mod backtracking;
+mod expression;
+mod operator;
+mod sets;
+mod syntax;
+
+pub(crate) use operator::operators;
+
+/// Patterns that a process keeps, as many as a session of PostgreSQL; most take some ten kilobytes. Long ones are not kept.
+const RECENT_MAX: usize = 32;
+const RECENT_BYTES_MAX: usize = 1 << 10;
+/// A call of more rows gets search caches of its own, so that it does not wait for other calls.
+const FEW_ROWS: usize = 64;
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    vec![
+        Function::udf("regexp_like", two_or_three(Gives::Is(Kind::Bool), like)),
+        Function::udf("regexp_match", two_or_three(Gives::List(Text), first_match)),
+        // Sets of rows are lists here; where they stand in a statement makes rows of them.
+        Function::udf("quire_rows_of_regexp_matches", two_or_three(Gives::By(lists_of_texts), all_matches)),
+        Function::udf("regexp_split_to_array", two_or_three(Gives::List(Text), split)),
+        Function::udf("quire_rows_of_regexp_split_to_table", two_or_three(Gives::List(Text), split)),
+        Function::udf("regexp_count", starting(Gives::Is(Int4), &[], count)),
+        Function::udf("regexp_substr", starting(Gives::Is(Text), &[Int4], substring)),
+        Function::udf("regexp_instr", starting(Gives::Is(Int4), &[Int4, Int4], position)),
+        Function::udf(
+            "regexp_replace",
+            vec![
+                costly(&[Text, Text, Text], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Text], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4, Int4], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4, Int4, Text], Gives::Is(Text), replace),
+            ],
+        ),
+    ]
+}
+
+type Run = fn(&Call) -> Result<ArrayRef>;
+
+fn two_or_three(gives: Gives, run: Run) -> Vec<Form> {
+    vec![form(&[Text, Text], gives, run), form(&[Text, Text, Text], gives, run)]
+}
+
+/// `(string, pattern [, start [, more …] [, flags [, subexpression]]])`
+fn starting(gives: Gives, more: &[Kind], run: Run) -> Vec<Form> {
+    let mut forms = vec![costly(&[Text, Text], gives, run), costly(&[Text, Text, Int4], gives, run)];
+    match more.len() {
+        0 => forms.push(costly(&[Text, Text, Int4, Text], gives, run)),
+        1 => forms.extend([
+            costly(&[Text, Text, Int4, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4, Text], gives, run),
+            costly(&[Text, Text, Int4, Int4, Text, Int4], gives, run),
+        ]),
+        _ => forms.extend([
+            costly(&[Text, Text, Int4, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4, Int4], gives, run),
+            costly(&[Text, Text, Int4, Int4, Int4, Text], gives, run),
+            costly(&[Text, Text, Int4, Int4, Int4, Text, Int4], gives, run),
+        ]),
+    }
+    forms
+}
+
+fn lists_of_texts(_: &ReturnFieldArgs) -> Result<Field> {
+    let texts = DataType::List(Arc::new(Field::new("item", DataType::Utf8View, true)));
+    plain(DataType::List(Arc::new(Field::new("item", texts, true))))
+}
+
+/// The syntax that a pattern is written in.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Dialect {
+    /// PostgreSQL's own.
+    #[default]
+    Advanced,
+    /// POSIX's extended syntax.
+    Extended,
+    /// POSIX's basic syntax.
+    Basic,
+    /// Every character stands for itself.
+    Literal,
+}
+
+/// Options of one call.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+struct Options {
+    global: bool,
+    insensitive: bool,
+    /// The dot and `[^…]` stop at the end of a line.
+    dot_stops: bool,
+    /// `^` and `$` hold at lines.
+    lines: bool,
+    expanded: bool,
+    dialect: Dialect,
+}
+
+impl Options {
+    /// Reads the flags argument of a function.
+    fn parse(flags: &str) -> std::result::Result<Options, SqlError> {
+        let mut options = Options::default();
+        for flag in flags.chars() {
+            let refused = || SqlError::new("22023", format!("invalid regular expression option: \"{flag}\""));
+            match flag {
+                'g' => options.global = true,
+                // In PostgreSQL only the embedded `(?e)` selects the extended syntax.
+                'e' => options.dialect = Dialect::Basic,
+                _ => options.set(flag).ok_or_else(refused)?,
+            }
+        }
+        Ok(options)
+    }
+
+    /// Applies one option letter. `None` if the letter is no option.
+    fn set(&mut self, letter: char) -> Option<()> {
+        match letter {
+            'i' => self.insensitive = true,
+            'c' => self.insensitive = false,
+            'm' | 'n' => (self.dot_stops, self.lines) = (true, true),
+            's' => (self.dot_stops, self.lines) = (false, false),
+            'p' => (self.dot_stops, self.lines) = (true, false),
+            'w' => (self.dot_stops, self.lines) = (false, true),
+            'x' => self.expanded = true,
+            't' => self.expanded = false,
+            'q' => self.dialect = Dialect::Literal,
+            'e' => self.dialect = Dialect::Extended,
+            'b' => self.dialect = Dialect::Basic,
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn compile(pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
+    Expression::new(&syntax::translate(pattern, options)?)
+}
+
+/// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
+fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
+    static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);
+    if pattern.len() > RECENT_BYTES_MAX {
+        return compile(pattern, options);
+    }
+    let key = (pattern.to_string(), options);
+    let cached = RECENT.lock().get(&key).cloned();
+    if let Some(cached) = cached {
+        return Ok(if call.rows > FEW_ROWS { cached.with_own_caches() } else { cached });
+    }
+    let compiled = compile(pattern, options)?;
+    let mut recent = RECENT.lock();
+    if recent.len() >= RECENT_MAX {
+        recent.clear();
+    }
+    recent.insert(key, compiled.clone());
+    Ok(compiled)
+}
+
+/// The patterns of `text ~ ANY (…)`, compiled once for the rows of a call.
+#[derive(Default)]
+pub(crate) struct Compiled(HashMap<(String, bool), Expression>);
+
+impl Compiled {
+    /// Each may take megabytes.
+    const KEPT_MAX: usize = 64;
+
+    pub(crate) fn is_match(&mut self, text: &str, pattern: &str, insensitive: bool) -> std::result::Result<bool, SqlError> {
+        let key = (pattern.to_string(), insensitive);
+        if let Some(known) = self.0.get(&key) {
+            return known.is_match(text);
+        }
+        let regex = compile(pattern, Options { insensitive, ..Options::default() })?;
+        if self.0.len() < Self::KEPT_MAX {
+            self.0.insert(key, regex.clone());
+        }
+        regex.is_match(text)
+    }
+}
+
+/// The pattern of a path's `like_regex`, whose flags are those of XQuery.
+pub(crate) fn path_pattern(pattern: &str, flags: &str) -> std::result::Result<Regex, SqlError> {
+    let has = |flag| flags.contains(flag);
+    if has('x') && !has('q') {
+        return Err(SqlError::new("0A000", "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
+    }
+    let dialect = if has('q') { Dialect::Literal } else { Dialect::Advanced };
+    let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, ..Options::default() };
+    compile(pattern, options).and_then(Expression::into_regex)
+}
+
+/// 2201B.
+fn invalid(reason: &str) -> SqlError {
+    SqlError::new("2201B", format!("invalid regular expression: {reason}"))
+}
+
+fn too_complex() -> SqlError {
+    invalid("regular expression is too complex")
+}
+
+/// What the rows of one call share: nearly always they have one pattern, which is compiled once.
+struct Patterns<'a> {
+    call: &'a Call<'a>,
+    patterns: &'a StringViewArray,
+    flags: Option<&'a StringViewArray>,
+    name: &'static str,
+    /// The last pattern and flags, their expression, and whether it is meant for all matches.
+    last: Option<(&'a str, Option<&'a str>, Expression, bool)>,
+}
+
+impl<'a> Patterns<'a> {
+    fn new(call: &'a Call<'a>, flags: Option<usize>, name: &'static str) -> Patterns<'a> {
+        let flags = flags.filter(|i| *i < call.arrays.len()).map(|i| call.text(i));
+        Patterns { call, patterns: call.text(1), flags, name, last: None }
+    }
+
+    /// The row's expression, and whether it is meant for all matches.
+    fn of(&mut self, row: usize) -> std::result::Result<(&mut Expression, bool), SqlError> {
+        let (pattern, flags) = (self.patterns.value(row), self.flags.map(|flags| flags.value(row)));
+        if !matches!(&self.last, Some(last) if last.0 == pattern && last.1 == flags) {
+            let options = Options::parse(flags.unwrap_or(""))?;
+            if options.global && !matches!(self.name, "regexp_matches" | "regexp_replace") {
+                let error = SqlError::new("22023", format!("{}() does not support the \"global\" option", self.name));
+                return Err(if self.name == "regexp_match" { error.with_hint("Use the regexp_matches function instead.") } else { error });
+            }
+            self.last = Some((pattern, flags, for_call(self.call, pattern, options)?, options.global));
+        }
+        let (.., regex, global) = self.last.as_mut().expect("the pattern was known or has just been compiled");
+        Ok((regex, *global))
+    }
+
+    /// Row by row, NULL where an argument is.
+    fn rows<R>(mut self, f: impl Fn(usize, &'a str, &mut Expression, bool) -> Row<R>) -> impl Iterator<Item = Row<R>> {
+        let (call, texts) = (self.call, self.call.text(0));
+        call.strict(move |row| {
+            let (regex, global) = self.of(row)?;
+            f(row, texts.value(row), regex, global)
+        })
+    }
+}
+
+/// An integer argument that may be left out.
+fn int(call: &Call, position: usize, row: usize, default: i32, least: i32, name: &str) -> std::result::Result<usize, SqlError> {
+    let value = match call.arrays.get(position) {
+        Some(array) if *array.data_type() == DataType::Int32 => call.int4(position).value(row),
+        _ => default,
+    };
+    if value < least {
+        return Err(SqlError::new("22023", format!("invalid value for parameter \"{name}\": {value}")));
+    }
+    Ok(value as usize)
+}
+
+fn like(call: &Call) -> Result<ArrayRef> {
+    bools(Patterns::new(call, Some(2), "regexp_like").rows(|_, text, regex, _| regex.is_match(text).map(Some)))
+}
+
+/// The groups of a match, or the whole of it where the pattern has none.
+fn groups(found: &Found) -> Vec<Option<String>> {
+    let text = |group| found.get(group).map(str::to_string);
+    if found.count() == 1 { vec![text(0)] } else { (1..found.count()).map(text).collect() }
+}
+
+/// The match from a byte on. `at` moves to where the search for the next match starts.
+fn next_match<'e, 't>(regex: &'e mut Expression, text: &'t str, at: &mut usize) -> Row<Found<'e, 't>> {
+    if *at > text.len() {
+        return Ok(None);
+    }
+    let Some(found) = regex.captures_at(text, *at)? else { return Ok(None) };
+    *at = next_start(text, &found.whole());
+    Ok(Some(found))
+}
+
+fn first_match(call: &Call) -> Result<ArrayRef> {
+    call.text_lists(
+        Patterns::new(call, Some(2), "regexp_match").rows(|_, text, regex, _| Ok(regex.captures_at(text, 0)?.map(|c| groups(&c)))),
+    )
+}
+
+fn all_matches(call: &Call) -> Result<ArrayRef> {
+    let item = Arc::new(Field::new("item", DataType::Utf8View, true));
+    let inner = ListBuilder::new(StringViewBuilder::new()).with_field(item.clone());
+    let mut lists = ListBuilder::new(inner).with_field(Arc::new(Field::new("item", DataType::List(item), true)));
+    let patterns = Patterns::new(call, Some(2), "regexp_matches");
+    let rows = patterns.rows(|_, text, regex, global| {
+        let (mut all, mut at) = (Vec::new(), 0);
+        while let Some(found) = next_match(regex, text, &mut at)? {
+            all.push(groups(&found));
+            if !global {
+                break;
+            }
+        }
+        Ok(Some(all))
+    });
+    for row in wanted(rows) {
+        for groups in row.map_err(sql_error)?.unwrap_or_default() {
+            lists.values().append_value(groups);
+        }
+        lists.append(true);
+    }
+    Ok(Arc::new(lists.finish()))
+}
+
+fn split(call: &Call) -> Result<ArrayRef> {
+    call.text_lists(Patterns::new(call, Some(2), "regexp_split_to_array").rows(|_, text, regex, _| {
+        // A match of nothing at the start, at the end or right after a match does not split.
+        let (mut parts, mut from, mut last_end, mut at) = (vec![], 0, 0, 0);
+        while let Some(found) = next_match(regex, text, &mut at)? {
+            let found = found.whole();
+            if found.start < text.len() && found.end > last_end {
+                parts.push(Some(text[from..found.start].to_string()));
+                from = found.end;
+            }
+            last_end = found.end;
+        }
+        parts.push(Some(text[from..].to_string()));
+        Ok(Some(parts))
+    }))
+}
+
+/// The byte that a character position (from 1) is at; the end for what is beyond it.
+fn byte_at(text: &str, character: usize) -> usize {
+    prefix_bytes(text, character.saturating_sub(1))
+}
+
+fn count(call: &Call) -> Result<ArrayRef> {
+    let patterns = Patterns::new(call, Some(3), "regexp_count");
+    int4s(patterns.rows(|row, text, regex, _| {
+        let start = int(call, 2, row, 1, 1, "start")?;
+        if start > characters::count(text) + 1 {
+            return Ok(Some(0));
+        }
+        let mut found = 0;
+        let mut at = byte_at(text, start);
+        while let Some(m) = regex.find_at(text, at)? {
+            found += 1;
+            at = next_start(text, &m);
+            if at > text.len() {
+                break;
+            }
+        }
+        Ok(Some(found))
+    }))
+}
+
+/// Where the search goes on after a match: past the next character when it was empty.
+fn next_start(text: &str, found: &Range<usize>) -> usize {
+    if !found.is_empty() {
+        return found.end;
+    }
+    text[found.end..].chars().next().map_or(text.len() + 1, |c| found.end + c.len_utf8())
+}
+
+/// The n-th match from a start, and the part of it that is asked for.
+fn nth(regex: &mut Expression, text: &str, start: usize, n: usize, group: usize) -> Row<Range<usize>> {
+    if start > characters::count(text) + 1 {
+        return Ok(None);
+    }
+    let mut at = byte_at(text, start);
+    for _ in 1..n {
+        let Some(found) = regex.find_at(text, at)? else { return Ok(None) };
+        at = next_start(text, &found);
+        if at > text.len() {
+            return Ok(None);
+        }
+    }
+    Ok(regex.captures_at(text, at)?.and_then(|found| found.place(group)))
+}
+
+fn substring(call: &Call) -> Result<ArrayRef> {
+    let patterns = Patterns::new(call, Some(4), "regexp_substr");
+    call.texts(patterns.rows(|row, text, regex, _| {
+        let (start, n) = (int(call, 2, row, 1, 1, "start")?, int(call, 3, row, 1, 1, "n")?);
+        let group = int(call, 5, row, 0, 0, "subexpr")?;
+        Ok(nth(regex, text, start, n, group)?.map(|place| &text[place]))
+    }))
+}
+
+fn position(call: &Call) -> Result<ArrayRef> {
+    let patterns = Patterns::new(call, Some(5), "regexp_instr");
+    int4s(patterns.rows(|row, text, regex, _| {
+        let (start, n) = (int(call, 2, row, 1, 1, "start")?, int(call, 3, row, 1, 1, "n")?);
+        let end = int(call, 4, row, 0, 0, "endoption")?;
+        if end > 1 {
+            return Err(SqlError::new("22023", format!("invalid value for parameter \"endoption\": {end}")));
+        }
+        let group = int(call, 6, row, 0, 0, "subexpr")?;
+        let at = nth(regex, text, start, n, group)?.map(|place| if end == 1 { place.end } else { place.start });
+        Ok(Some(at.map_or(0, |at| characters::count(&text[..at]) as i32 + 1)))
+    }))
+}
+
+fn replace(call: &Call) -> Result<ArrayRef> {
+    // The fourth argument is flags, or where to start.
+    let numbered = call.arrays.get(3).is_some_and(|a| *a.data_type() == DataType::Int32);
+    let mut patterns = Patterns::new(call, Some(if numbered { 5 } else { 3 }), "regexp_replace");
+    let (texts, replacements) = (call.text(0), call.text(2));
+    call.written(&mut |row, out| {
+        let (regex, global) = patterns.of(row)?;
+        let (start, n) = if numbered { (int(call, 3, row, 1, 1, "start")?, int(call, 4, row, 1, 0, "n")?) } else { (1, 1) };
+        // Which one: all of them for `g` without a number, and for 0.
+        let only = if n == 0 || global && call.arrays.len() < 5 { None } else { Some(n) };
+        let (text, replacement) = (texts.value(row), replacements.value(row));
+        let (mut at, mut copied, mut seen) = (byte_at(text, start), 0, 0);
+        while let Some(found) = next_match(regex, text, &mut at)? {
+            seen += 1;
+            if only.is_none_or(|n| n == seen) {
+                let whole = found.whole();
+                out.push(&text[copied..whole.start])?;
+                expand(replacement, &found, out)?;
+                copied = whole.end;
+            }
+            if only == Some(seen) {
+                break;
+            }
+        }
+        out.push(&text[copied..])
+    })
+}
+
+/// `\1` to `\9` are groups, `\&` the match.
+fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::Result<(), SqlError> {
+    let mut rest = replacement;
+    while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
+        out.push(&rest[..at])?;
+        let mut after = rest[at + 1..].chars();
+        match after.next() {
+            Some('&') => out.push(found.get(0).unwrap_or_default())?,
+            Some(digit @ '1'..='9') => out.push(found.get(usize::from(digit as u8 - b'0')).unwrap_or_default())?,
+            Some('\\') | None => out.push("\\")?,
+            Some(_) => {
+                // Both as they are.
+                out.push(&rest[at..rest.len() - after.as_str().len()])?;
+            }
+        }
+        rest = after.as_str();
+    }
+    out.push(rest)
+}
+
+/// `substring(text SIMILAR pattern ESCAPE character)`
+pub(crate) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
+    let mut last: Option<(&str, &str, Expression)> = None;
+    call.texts(call.strict(|row| {
+        let (text, pattern, escape) = (call.text(0).value(row), call.text(1).value(row), call.text(2).value(row));
+        let mut regex = match last.take().filter(|(p, e, _)| *p == pattern && *e == escape) {
+            Some((.., regex)) => regex,
+            None => {
+                if escape.chars().nth(1).is_some() {
+                    return Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character."));
+                }
+                for_call(call, &similar_pattern(pattern, escape.chars().next())?, Options::default())?
+            }
+        };
+        let found = regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1)));
+        last = Some((pattern, escape, regex));
+        Ok(found)
+    }))
+}
+
+/// `substring(text from pattern)`: the first group, or the whole match.
+pub(crate) fn substring_by_pattern(call: &Call) -> Result<ArrayRef> {
+    call.texts(
+        Patterns::new(call, None, "substring")
+            .rows(|_, text, regex, _| Ok(regex.captures_at(text, 0)?.and_then(|found| found.get(usize::from(found.count() > 1))))),
+    )
+}

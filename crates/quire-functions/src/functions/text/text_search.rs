@@ -1,0 +1,406 @@
+//! Functions and operators of `tsvector` and `tsquery`.
+
+use std::sync::Arc;
+
+use arrow::array::{Array as _, ArrayRef, AsArray, BinaryViewBuilder, Float32Array, StringViewArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Int32Type};
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+
+use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
+use crate::functions::base::native::{Call, plain, sql_error};
+use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, each1, each2, each3, form};
+use crate::functions::json::json_parts::{Paths, each_path};
+use crate::text_search::{
+    Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, matches, rank, rank_by_covers, weight,
+};
+use crate::{SqlError, json};
+
+use Kind::{Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
+
+type Answer<T> = std::result::Result<T, SqlError>;
+
+/// What texts are taken for where nobody says it.
+const DEFAULT: Config = Config::English;
+
+pub(crate) fn udfs() -> Vec<ScalarUDF> {
+    [makers(), operators(), of_vectors(), of_queries()].into_iter().flatten().collect()
+}
+
+/// The keys by which a column's vectors compare.
+pub(crate) fn tsvector_keys(column: &StringViewArray) -> ArrayRef {
+    keys(column, |vector, key| Vector::read(vector).unwrap_or_default().sort_key(key))
+}
+
+/// Those of queries: fewer words and operators come first.
+pub(crate) fn tsquery_keys(column: &StringViewArray) -> ArrayRef {
+    keys(column, |query, key| {
+        let nodes = Query::read(query).unwrap_or_default().0.map_or(0, |node| node.count());
+        key.extend_from_slice(&(nodes as u32).to_be_bytes());
+        key.extend_from_slice(query.as_bytes());
+    })
+}
+
+fn keys(column: &StringViewArray, write: impl Fn(&str, &mut Vec<u8>)) -> ArrayRef {
+    let mut keys = BinaryViewBuilder::with_capacity(column.len());
+    let mut key = vec![];
+    for value in column {
+        key.clear();
+        value.iter().for_each(|value| write(value, &mut key));
+        keys.append_option(value.map(|_| &key));
+    }
+    Arc::new(keys.finish())
+}
+
+/// Something read from a text, once for rows that have the same.
+struct Last<T> {
+    text: String,
+    value: Option<T>,
+}
+
+impl<T> Last<T> {
+    fn new() -> Last<T> {
+        Last { text: String::new(), value: None }
+    }
+
+    fn read<E>(&mut self, text: &str, read: impl FnOnce(&str) -> std::result::Result<T, E>) -> std::result::Result<&T, E> {
+        let value = match self.value.take().filter(|_| self.text == text) {
+            Some(value) => value,
+            None => {
+                let value = read(text)?;
+                text.clone_into(&mut self.text);
+                value
+            }
+        };
+        Ok(self.value.insert(value))
+    }
+}
+
+/// Each text of an argument, with the configuration that the first one names where it is another.
+pub(crate) fn configured(call: &Call, at: usize, make: impl Fn(Config, &str, usize) -> Row<String>) -> Result<ArrayRef> {
+    let names = (at > 0).then(|| call.text(0));
+    let mut last = Last::new();
+    call.texts(call.text(at).iter().enumerate().map(|(row, text)| {
+        let config = match names {
+            Some(names) if names.is_null(row) => None,
+            Some(names) => Some(*last.read(names.value(row), Config::named)?),
+            None => Some(DEFAULT),
+        };
+        match config.zip(text) {
+            Some((config, text)) => make(config, text, row),
+            None => Ok(None),
+        }
+    }))
+}
+
+/// Likewise of the last argument.
+fn of_last(call: &Call, make: impl Fn(Config, &str) -> Answer<String>) -> Result<ArrayRef> {
+    configured(call, call.arrays.len() - 1, |config, text, _| make(config, text).map(Some))
+}
+
+fn makers() -> Vec<ScalarUDF> {
+    let vector = Gives::Is(Tsvector);
+    let of_text = |call: &Call| of_last(call, |config, text| Ok(config.vector([text])?.write()));
+    let of_document = |call: &Call| {
+        of_last(call, |config, document| {
+            let mut strings = vec![];
+            strings_of(document.trim_start(), &mut strings);
+            Ok(config.vector(strings.iter().map(AsRef::as_ref))?.write())
+        })
+    };
+    let query = |name, run| Function::udf(name, vec![form(&[Text, Text], Gives::Is(Tsquery), run), form(&[Text], Gives::Is(Tsquery), run)]);
+    vec![
+        Function::udf(
+            "to_tsvector",
+            vec![
+                costly(&[Text, Text], vector, of_text),
+                costly(&[Text], vector, of_text),
+                form(&[Text, Json], vector, of_document),
+                form(&[Text, Jsonb], vector, of_document),
+                form(&[Json], vector, of_document),
+                form(&[Jsonb], vector, of_document),
+            ],
+        ),
+        query("to_tsquery", |call| of_last(call, |config, text| Ok(config.query(text)?.write()))),
+        query("plainto_tsquery", |call| of_last(call, |config, text| Ok(config.plain_query(text).write()))),
+        query("phraseto_tsquery", |call| of_last(call, |config, text| Ok(config.phrase_query(text).write()))),
+        query("websearch_to_tsquery", |call| of_last(call, |config, text| Ok(config.web_query(text).write()))),
+        // A cast to `regconfig`.
+        Function::udf(
+            "quire_text_config",
+            vec![form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |name| Ok(Some(Config::named(name)?.name())))))],
+        ),
+        Function::udf(
+            "get_current_ts_config",
+            vec![form(&[], Gives::Is(Text), |call| call.texts((0..call.rows).map(|_| Ok(Some("english")))))],
+        ),
+    ]
+}
+
+/// The strings of a document that are no keys.
+fn strings_of<'a>(value: &'a str, found: &mut Vec<std::borrow::Cow<'a, str>>) {
+    match json::kind(value) {
+        json::Kind::String => found.push(json::plain(value)),
+        json::Kind::Array => json::items(value).for_each(|item| strings_of(item, found)),
+        json::Kind::Object => json::members(value).for_each(|(_, item)| strings_of(item, found)),
+        json::Kind::Null | json::Kind::Number | json::Kind::Bool => {}
+    }
+}
+
+/// What operators are planned as, under the names that PostgreSQL has for it.
+fn operators() -> Vec<ScalarUDF> {
+    let (vector, query) = (Gives::Is(Tsvector), Gives::Is(Tsquery));
+    vec![
+        Function::udf("ts_match_vq", vec![form(&[Tsvector, Tsquery], Gives::Is(Kind::Bool), matched)]),
+        Function::udf(
+            "tsvector_concat",
+            vec![form(&[Tsvector, Tsvector], vector, |call| {
+                call.texts(each2(call.text(0), call.text(1), |one, other| {
+                    Ok(Some(joined(&Vector::read(one)?, &Vector::read(other)?)?.write()))
+                }))
+            })],
+        ),
+        Function::udf("tsquery_and", vec![form(&[Tsquery, Tsquery], query, |call| both(call, Node::and))]),
+        Function::udf("tsquery_or", vec![form(&[Tsquery, Tsquery], query, |call| both(call, Node::or))]),
+        Function::udf(
+            "tsquery_phrase",
+            vec![
+                form(&[Tsquery, Tsquery], query, |call| both(call, |one, other| one.followed_by(1, other))),
+                form(&[Tsquery, Tsquery, Int4], query, at_distance),
+            ],
+        ),
+        Function::udf(
+            "tsquery_not",
+            vec![form(&[Tsquery], query, |call| {
+                let not = |query: &str| Ok(Some(Query(Query::read(query)?.0.map(|node| Node::Not(Box::new(node)))).write()));
+                call.texts(each1(call.text(0), not))
+            })],
+        ),
+    ]
+}
+
+fn matched(call: &Call) -> Result<ArrayRef> {
+    let mut last = Last::new();
+    bools(call.text(0).iter().zip(call.text(1)).map(|(vector, query)| {
+        let Some((vector, query)) = vector.zip(query) else { return Ok(None) };
+        Ok(Some(matches(&Vector::read(vector)?, last.read(query, Query::read)?)))
+    }))
+}
+
+/// Of an empty query the other is left.
+fn together(one: &str, other: &str, join: impl FnOnce(Node, Node) -> Node) -> Answer<Query> {
+    Ok(match (Query::read(one)?.0, Query::read(other)?.0) {
+        (Some(one), Some(other)) => Query(Some(join(one, other))),
+        (one, other) => Query(one.or(other)),
+    })
+}
+
+fn both(call: &Call, join: fn(Node, Node) -> Node) -> Result<ArrayRef> {
+    call.texts(each2(call.text(0), call.text(1), |one, other| Ok(Some(together(one, other, join)?.write()))))
+}
+
+fn at_distance(call: &Call) -> Result<ArrayRef> {
+    call.texts(each3(call.text(0), call.text(1), call.int4(2), |one, other, distance| {
+        let distance = u16::try_from(distance).ok().filter(|distance| *distance <= DISTANCE_MAX).ok_or_else(|| {
+            let message = format!("distance in phrase operator must be an integer value between zero and {DISTANCE_MAX} inclusive");
+            SqlError::new("22023", message)
+        })?;
+        Ok(Some(together(one, other, |one, other| one.followed_by(distance, other))?.write()))
+    }))
+}
+
+/// `length`, the number of lexemes.
+pub(crate) fn length() -> Form {
+    form(&[Tsvector], Gives::Is(Int4), |call| int4s(each1(call.text(0), |vector| Ok(Some(Vector::read(vector)?.0.len() as i32)))))
+}
+
+fn of_vectors() -> Vec<ScalarUDF> {
+    let vector = Gives::Is(Tsvector);
+    let words = |call: &Call| {
+        call.text_lists(each1(call.text(0), |vector| {
+            Ok(Some(Vector::read(vector)?.0.into_iter().map(|lexeme| Some(lexeme.word)).collect()))
+        }))
+    };
+    let without_places = |call: &Call| {
+        call.texts(each1(call.text(0), |vector| changed(vector, |lexemes| lexemes.iter_mut().for_each(|lexeme| lexeme.places.clear()))))
+    };
+    vec![
+        Function::udf("strip", vec![form(&[Tsvector], vector, without_places)]),
+        Function::udf("tsvector_to_array", vec![form(&[Tsvector], Gives::List(Text), words)]),
+        Function::udf("array_to_tsvector", vec![form(&[Array], vector, of_words), form(&[Text], vector, of_words)]),
+        Function::udf(
+            "setweight",
+            vec![
+                form(&[Tsvector, Text], vector, weigh),
+                form(&[Tsvector, Text, Array], vector, weigh_some),
+                form(&[Tsvector, Text, Text], vector, weigh_some),
+            ],
+        ),
+        Function::udf("ts_delete", vec![form(&[Tsvector, Text], vector, without_one), form(&[Tsvector, Array], vector, without)]),
+        Function::udf("ts_filter", vec![form(&[Tsvector, Array], vector, filtered), form(&[Tsvector, Text], vector, filtered)]),
+    ]
+}
+
+fn changed(vector: &str, change: impl FnOnce(&mut Vec<Lexeme>)) -> Row<String> {
+    let mut vector = Vector::read(vector)?;
+    change(&mut vector.0);
+    Ok(Some(vector.write()))
+}
+
+fn of_words(call: &Call) -> Result<ArrayRef> {
+    let mut words = Paths::of(&call.arrays[0])?;
+    call.texts((0..call.rows).map(|row| {
+        let Some(words) = words.at(row)? else { return Ok(None) };
+        let lexeme = |word: &Option<String>| match word.as_deref() {
+            None => Err(SqlError::new("22004", "lexeme array may not contain nulls")),
+            Some("") => Err(SqlError::new("2200F", "lexeme array may not contain empty strings")),
+            Some(word) => Ok(Lexeme { word: word.to_string(), places: vec![] }),
+        };
+        Ok(Some(Vector::of(words.iter().map(lexeme).collect::<Answer<_>>()?)?.write()))
+    }))
+}
+
+/// Gives places a weight, of those lexemes that are wanted.
+fn weighted(vector: &str, letter: &str, is_wanted: impl Fn(&str) -> bool) -> Row<String> {
+    let first = letter.chars().next();
+    let weight =
+        first.and_then(weight).ok_or_else(|| SqlError::new("22023", format!("unrecognized weight: {}", first.map_or(0, u32::from))))?;
+    changed(vector, |lexemes| {
+        let wanted = lexemes.iter_mut().filter(|lexeme| is_wanted(&lexeme.word));
+        wanted.flat_map(|lexeme| &mut lexeme.places).for_each(|place| place.weight = weight);
+    })
+}
+
+fn weigh(call: &Call) -> Result<ArrayRef> {
+    call.texts(each2(call.text(0), call.text(1), |vector, letter| weighted(vector, letter, |_| true)))
+}
+
+fn weigh_some(call: &Call) -> Result<ArrayRef> {
+    let letters = call.text(1);
+    call.texts(each_path(call, 2, |row, vector, words| {
+        weighted(vector, letters.value(row), |known| words.iter().flatten().any(|word| word == known))
+    })?)
+}
+
+fn without_one(call: &Call) -> Result<ArrayRef> {
+    call.texts(each2(call.text(0), call.text(1), |vector, word| changed(vector, |lexemes| lexemes.retain(|lexeme| lexeme.word != word))))
+}
+
+fn without(call: &Call) -> Result<ArrayRef> {
+    call.texts(each_path(call, 1, |_, vector, words| {
+        changed(vector, |lexemes| lexemes.retain(|lexeme| !words.iter().flatten().any(|word| *word == lexeme.word)))
+    })?)
+}
+
+/// The lexemes that have places of some weights, with those only.
+fn filtered(call: &Call) -> Result<ArrayRef> {
+    call.texts(each_path(call, 1, |_, vector, letters| {
+        let number = |letter: &Option<String>| {
+            let letter = letter.as_deref().ok_or_else(|| SqlError::new("22004", "weight array may not contain nulls"))?;
+            let number = letter.chars().next().and_then(weight);
+            number.ok_or_else(|| SqlError::new("22023", format!("unrecognized weight: \"{letter}\"")))
+        };
+        let weights = letters.iter().map(number).collect::<Answer<Vec<_>>>()?;
+        changed(vector, |lexemes| {
+            lexemes.iter_mut().for_each(|lexeme| lexeme.places.retain(|place| weights.contains(&place.weight)));
+            lexemes.retain(|lexeme| !lexeme.places.is_empty());
+        })
+    })?)
+}
+
+fn of_queries() -> Vec<ScalarUDF> {
+    let real = Gives::By(|_| plain(DataType::Float32));
+    let nodes = |call: &Call| int4s(each1(call.text(0), |query| Ok(Some(Query::read(query)?.0.map_or(0, |node| node.count()) as i32))));
+    vec![
+        Function::udf("numnode", vec![form(&[Tsquery], Gives::Is(Int4), nodes)]),
+        Function::udf(
+            "ts_rank",
+            vec![
+                form(&[Tsvector, Tsquery], real, |call| ranked(call, 0, rank)),
+                form(&[Tsvector, Tsquery, Int4], real, |call| ranked(call, 0, rank)),
+                form(&[Array, Tsvector, Tsquery], real, |call| ranked(call, 1, rank)),
+                form(&[Array, Tsvector, Tsquery, Int4], real, |call| ranked(call, 1, rank)),
+            ],
+        ),
+        Function::udf(
+            "ts_rank_cd",
+            vec![
+                form(&[Tsvector, Tsquery], real, |call| ranked(call, 0, rank_by_covers)),
+                form(&[Tsvector, Tsquery, Int4], real, |call| ranked(call, 0, rank_by_covers)),
+                form(&[Array, Tsvector, Tsquery], real, |call| ranked(call, 1, rank_by_covers)),
+                form(&[Array, Tsvector, Tsquery, Int4], real, |call| ranked(call, 1, rank_by_covers)),
+            ],
+        ),
+        Function::udf(
+            "ts_headline",
+            vec![
+                form(&[Text, Tsquery], Gives::Is(Text), |call| headlines(call, 0)),
+                form(&[Text, Tsquery, Text], Gives::Is(Text), |call| headlines(call, 0)),
+                form(&[Text, Text, Tsquery], Gives::Is(Text), |call| headlines(call, 1)),
+                form(&[Text, Text, Tsquery, Text], Gives::Is(Text), |call| headlines(call, 1)),
+            ],
+        ),
+    ]
+}
+
+/// The document is the first argument, or the second behind a configuration's name.
+fn headlines(call: &Call, document: usize) -> Result<ArrayRef> {
+    let (documents, queries) = (call.text(document), call.text(document + 1));
+    let names = (document > 0).then(|| call.text(0));
+    let options = (call.arrays.len() > document + 2).then(|| call.text(document + 2));
+    let (mut configs, mut read, mut said) = (Last::new(), Last::new(), Last::new());
+    call.texts((0..call.rows).map(|row| {
+        let is_null = |column: &StringViewArray| column.is_null(row);
+        if is_null(documents) || is_null(queries) || names.is_some_and(is_null) || options.is_some_and(is_null) {
+            return Ok(None);
+        }
+        let config = match names {
+            Some(names) => *configs.read(names.value(row), Config::named)?,
+            None => DEFAULT,
+        };
+        let options = said.read(options.map_or("", |options| options.value(row)), Options::read)?;
+        Ok(Some(headline(config, documents.value(row), read.read(queries.value(row), Query::read)?, options)))
+    }))
+}
+
+/// How much a document says about a query, given what places are worth, and how to divide.
+type Rank = fn(&[f32; 4], &Vector, &Query, i32) -> f32;
+
+/// The vector is the first argument, or the second behind what places are worth.
+fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
+    let mut worths = (vector > 0).then(|| Paths::of(&call.arrays[0])).transpose()?;
+    let method = call.arrays.get(vector + 2).map(|method| cast(method, &DataType::Int32)).transpose()?;
+    let (vectors, queries) = (call.text(vector), call.text(vector + 1));
+    let mut last = Last::new();
+    let mut row = |row: usize| {
+        if call.arrays.iter().any(|array| array.is_null(row)) {
+            return Ok(None);
+        }
+        let worth = match &mut worths {
+            Some(worths) => worth(worths.at(row)?.unwrap_or_default())?,
+            None => WORTH,
+        };
+        let method = method.as_ref().map_or(0, |method| method.as_primitive::<Int32Type>().value(row));
+        Ok(Some(rank(&worth, &Vector::read(vectors.value(row))?, last.read(queries.value(row), Query::read)?, method)))
+    };
+    let ranks = wanted((0..call.rows).map(&mut row)).collect::<Answer<Float32Array>>();
+    Ok(Arc::new(ranks.map_err(sql_error)?))
+}
+
+/// What places count, from D to A; a negative number stands for the usual one.
+fn worth(given: &[Option<String>]) -> Answer<[f32; 4]> {
+    if given.len() < WORTH.len() {
+        return Err(SqlError::new("2202E", "array of weight is too short"));
+    }
+    let mut worth = WORTH;
+    for (worth, given) in worth.iter_mut().zip(given) {
+        let given = given.as_deref().ok_or_else(|| SqlError::new("22004", "array of weight must not contain nulls"))?;
+        let given: f32 = given.parse().map_err(|_| SqlError::new("22P02", format!("invalid input syntax for type real: \"{given}\"")))?;
+        if given > 1.0 {
+            return Err(SqlError::new("22023", "weight out of range"));
+        }
+        *worth = if given < 0.0 { *worth } else { given };
+    }
+    Ok(worth)
+}

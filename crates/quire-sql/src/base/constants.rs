@@ -1,0 +1,113 @@
+//! Constants of the bound tree: from literals and Arrow values, and back to text.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type};
+use quire_binder::Type;
+use quire_binder::tree::Constant;
+use quire_functions::text_search_config;
+use quire_types::{Catalog, SqlType};
+
+use crate::SqlError;
+use crate::values::{self, Field, Fields, TimeContext};
+
+/// A longer number goes through the input function, which knows the limits of `numeric`.
+const PLAIN_DIGITS_MAX: usize = 40;
+
+/// Reads the most common literals without an input function. `None` leaves the text, and its errors, to [`read`].
+pub(crate) fn read_plain(text: &str, ty: Type) -> Option<Constant> {
+    match ty.plain() {
+        Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::UNKNOWN if !text.contains('\0') => Some(Constant::Text(text.into())),
+        Type::INT2 => text.parse::<i16>().ok().map(|number| Constant::Integer(number.into())),
+        Type::INT4 => text.parse::<i32>().ok().map(|number| Constant::Integer(number.into())),
+        Type::INT8 => text.parse().ok().map(Constant::Integer),
+        Type::NUMERIC if is_plain_decimal(text) => Some(Constant::Text(text.into())),
+        _ => None,
+    }
+}
+
+/// Whether a text is a number without a sign, exactly as `numeric` prints it.
+fn is_plain_decimal(text: &str) -> bool {
+    let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    text.len() <= PLAIN_DIGITS_MAX && are_digits(whole) && are_digits(fraction) && (whole == "0" || !whole.starts_with('0'))
+}
+
+/// Reads a literal by its type's input function.
+pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, home: &TimeContext<'_>) -> Result<Constant, SqlError> {
+    let held = ty.plain().sql_type(catalog);
+    let held = held.ok_or_else(|| SqlError::new("0A000", format!("cannot accept a value of type {}", ty.name(catalog))))?;
+    let value = match ty.plain() {
+        Type::REGCONFIG => return Ok(Constant::Text(text_search_config(text)?.into())),
+        Type::INTERVAL if ty.modifier >= 0 => return read_interval(text, ty),
+        Type::INT2VECTOR | Type::OIDVECTOR if !text.starts_with('{') => {
+            values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), home)?
+        }
+        Type::REGOPER | Type::REGOPERATOR | Type::REGCOLLATION if text == "-" => return Ok(Constant::Integer(0)),
+        _ => values::parse_text(held, text, home)?,
+    };
+    Ok(of_value(&value, held, catalog))
+}
+
+/// The fields of the type say what the numbers in the text count.
+fn read_interval(text: &str, ty: Type) -> Result<Constant, SqlError> {
+    const FIELDS: [Field; 6] = [Field::Year, Field::Month, Field::Day, Field::Hour, Field::Minute, Field::Second];
+    let fields = ty.interval_fields().map(|(first, last)| Fields { first: FIELDS[first as usize], last: FIELDS[last as usize] });
+    Ok(Constant::Text(values::interval_within(text, fields, ty.second_digits().map(u32::from))?.into()))
+}
+
+/// Whether a literal may mean another value later under the same settings.
+pub(crate) fn is_transient(text: &str, held: SqlType) -> bool {
+    let scalar = held.element().unwrap_or(held);
+    match scalar.range_over().map_or(scalar, |over| over.element()) {
+        SqlType::Reg(_) | SqlType::Composite(_) | SqlType::Timetz => true,
+        SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz => {
+            let is_relative = |word: &str| ["now", "today", "tomorrow", "yesterday"].iter().any(|known| word.eq_ignore_ascii_case(known));
+            text.split(|c: char| !c.is_ascii_alphabetic()).any(is_relative)
+        }
+        _ => false,
+    }
+}
+
+/// The first value of an array as a constant.
+pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) -> Constant {
+    match value.data_type() {
+        _ if value.is_null(0) => Constant::Null,
+        // A stored row has places for dropped attributes, and a literal has none.
+        _ if matches!(held.element().unwrap_or(held), SqlType::Composite(_)) => {
+            Constant::Text(values::shown_text(value, 0, held, &TimeContext::unknown().with_types_of(catalog.clone())).into())
+        }
+        DataType::Boolean => Constant::Boolean(value.as_boolean().value(0)),
+        DataType::Int16 => Constant::Integer(value.as_primitive::<Int16Type>().value(0).into()),
+        DataType::Int32 => Constant::Integer(value.as_primitive::<Int32Type>().value(0).into()),
+        DataType::Int64 => Constant::Integer(value.as_primitive::<Int64Type>().value(0)),
+        DataType::Utf8View => Constant::Text(value.as_string_view().value(0).into()),
+        arrow => {
+            // Only the Arrow type tells which representation a numeric has.
+            let written = SqlType::of_arrow(arrow).filter(|ty| ty.element() != Some(SqlType::Text)).unwrap_or(held);
+            let mut text = vec![];
+            values::write_text(value, 0, written, &mut text);
+            Constant::Text(String::from_utf8_lossy(&text).into())
+        }
+    }
+}
+
+/// A constant as an array of one value. `home` has to know the users' types that the constant needs.
+pub(crate) fn to_value(constant: &Constant, held: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+    Ok(match constant {
+        Constant::Null => arrow::array::new_null_array(&held.arrow(), 1),
+        Constant::Boolean(truth) => values::parse_text(held, &truth.to_string(), home)?,
+        Constant::Integer(number) => values::parse_text(held, &number.to_string(), home)?,
+        Constant::Text(text) => values::parse_text(held, text, home)?,
+    })
+}
+
+/// A constant's text as a session shows it.
+pub(crate) fn show(constant: &Constant, ty: Type, catalog: &Arc<Catalog>, home: &TimeContext<'_>) -> Result<String, SqlError> {
+    let held = ty.sql_type(catalog).unwrap_or(SqlType::Text);
+    let value = to_value(constant, held, &TimeContext::unknown().with_types_of(catalog.clone()))?;
+    let texts = values::nested_text(&value, &held.field("", true), home)?;
+    let text = texts.as_string_view().iter().flatten().next().unwrap_or("NULL");
+    Ok(if matches!(ty, Type::INT2VECTOR | Type::OIDVECTOR) { text.trim_matches(['{', '}']).replace(',', " ") } else { text.to_string() })
+}

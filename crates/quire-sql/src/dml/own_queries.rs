@@ -1,0 +1,286 @@
+//! Builds the bound queries that Quire runs for a statement: over tables, and over rows that the statement holds in memory.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, Int64Array};
+use arrow::datatypes::{FieldRef, Schema};
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::catalog::MemTable;
+use datafusion::physical_expr::PhysicalExpr;
+use futures::StreamExt;
+use quire_binder::tree::walk::{Node, replacing};
+use quire_binder::tree::{
+    Body, Case, Column, Defined, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Position, Purpose, Query, Relation, Select, Source,
+    SubqueryKind, Table,
+};
+use quire_binder::{Binder, Options, Type};
+use quire_types::{SqlType, TableDef, ViewDef};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::lower::environment::SessionEnvironment;
+use crate::lower::row_expressions;
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::table::unique_key::arrow_error;
+use crate::transaction::ephemeral_relations::EphemeralRelation;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    /// Builds a tree with a new binder. As in stored definitions, the operators of extensions are found in any schema.
+    pub(crate) fn compose<T>(&self, build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>) -> Result<T, SqlError> {
+        self.compose_after(Id(0), build)
+    }
+
+    /// Builds a tree around parts of a statement whose ids are at most `last`.
+    pub(super) fn compose_after<T>(&self, last: Id, build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>) -> Result<T, SqlError> {
+        let environment = SessionEnvironment::new(&self.cell);
+        let mut binder = Binder::new(&environment, Options { is_stored: true, ..Options::default() }, vec![]);
+        binder.continue_after(last);
+        build(&mut binder)
+    }
+
+    /// An expression over a batch with these columns, ready to evaluate.
+    pub(crate) fn compile(&self, expr: &Expr, columns: &[Column]) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
+        row_expressions::compile(&self.context.state_ref().read(), &self.cell, expr, columns)
+    }
+
+    /// Lets queries read one or more batches with the same types.
+    pub(super) fn stage(&self, batches: &[RecordBatch]) -> Result<EphemeralRelation, SqlError> {
+        let fields = batches.iter().take(1).flat_map(|first| first.schema_ref().fields().iter().enumerate());
+        let fields: Vec<_> =
+            fields.map(|(place, field)| field.as_ref().clone().with_name(format!("column{place}")).with_nullable(true)).collect();
+        let schema = Arc::new(Schema::new(fields));
+        let renamed =
+            |rows: &RecordBatch| RecordBatch::try_new_with_options(schema.clone(), rows.columns().to_vec(), &row_count(rows.num_rows()));
+        let batches = batches.iter().map(renamed).collect::<Result<_, _>>().map_err(arrow_error)?;
+        Ok(self.cell.ephemeral.add(Arc::new(MemTable::try_new(schema, vec![batches]).map_err(datafusion_error)?)))
+    }
+
+    /// Runs a query to its end, with its functions in the transaction. Gives at least one batch. The rows count against the memory limit.
+    pub(super) async fn hold_rows(&mut self, query: Query, transaction: &mut Transaction) -> Result<Vec<RecordBatch>, SqlError> {
+        let planned = query::plan(&self.context, &self.cell, query).await?;
+        let (_, mut stream) = Box::pin(self.start(&planned, transaction)).await?;
+        let mut batches = vec![];
+        while let Some(batch) = stream.next().await {
+            self.engine.held_rows.push(&mut batches, batch.map_err(datafusion_error)?)?;
+        }
+        if batches.is_empty() {
+            batches.push(RecordBatch::new_empty(stream.schema()));
+        }
+        Ok(batches)
+    }
+}
+
+/// Whether only a plan can compute an expression: it has a subquery, returns a set, or has to run in the statement's transaction.
+pub(super) fn needs_plan(expr: &Expr) -> bool {
+    expr.any(&mut |expr| match &expr.kind {
+        ExprKind::Subquery(..) => true,
+        ExprKind::Call(call) => {
+            matches!(call.function, Function::User(_)) || call.function.returns_set() || quire_optimizer::is_advisory(call.function.name())
+        }
+        _ => false,
+    })
+}
+
+/// The values of a compiled expression for a batch, with their field.
+pub(super) fn evaluate(expr: &dyn PhysicalExpr, rows: &RecordBatch) -> Result<(FieldRef, ArrayRef), SqlError> {
+    let values = expr.evaluate(rows).and_then(|values| values.into_array(rows.num_rows())).map_err(datafusion_error)?;
+    let field = Arc::unwrap_or_clone(expr.return_field(rows.schema_ref()).map_err(datafusion_error)?);
+    Ok((Arc::new(field.with_nullable(true)), values))
+}
+
+fn row_count(rows: usize) -> RecordBatchOptions {
+    RecordBatchOptions::new().with_row_count(Some(rows))
+}
+
+/// A batch of any number of columns.
+pub(super) fn batch_of(columns: Vec<(FieldRef, ArrayRef)>, rows: usize) -> Result<RecordBatch, SqlError> {
+    let (fields, arrays): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
+    RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &row_count(rows)).map_err(arrow_error)
+}
+
+/// A batch's columns, each with its field.
+pub(super) fn columns_of(rows: &RecordBatch) -> impl Iterator<Item = (FieldRef, ArrayRef)> {
+    rows.schema_ref().fields().iter().cloned().zip(rows.columns().iter().cloned())
+}
+
+/// The rows with one more column, of a type that is held as a `bigint`.
+pub(super) fn with_integers(rows: &RecordBatch, ty: SqlType, values: Vec<i64>) -> Result<RecordBatch, SqlError> {
+    let last = (Arc::new(ty.field("number", false)), Arc::new(Int64Array::from(values)) as ArrayRef);
+    batch_of(columns_of(rows).chain([last]).collect(), rows.num_rows())
+}
+
+/// The batches with one more column, which counts their rows from 0.
+pub(super) fn numbered(batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut numbers = 0..;
+    batches.iter().map(|rows| with_integers(rows, SqlType::Int8, numbers.by_ref().take(rows.num_rows()).collect())).collect()
+}
+
+/// Staged rows as a relation with these columns.
+pub(super) fn staged_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, columns: Vec<Column>) -> Relation {
+    Relation { columns, ..binder.new_relation("rows", vec![], Source::Ephemeral(rows.number)) }
+}
+
+/// Staged rows that are [`numbered`] behind these columns, and their number.
+pub(super) fn numbered_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, mut columns: Vec<Column>) -> (Relation, Expr) {
+    let number = unnamed_column(binder.new_id(), Type::INT8);
+    columns.push(number.clone());
+    (staged_rows(binder, rows, columns), number.expr())
+}
+
+pub(super) fn unnamed_column(id: Id, ty: Type) -> Column {
+    Column { id, name: "value".into(), ty, origin: None }
+}
+
+pub(super) fn new_columns(binder: &mut Binder<'_>, types: impl Iterator<Item = Type>) -> Vec<Column> {
+    types.map(|ty| unnamed_column(binder.new_id(), ty)).collect()
+}
+
+/// Puts a table in scope for a constraint: its own rows or those of its partitions, whatever policies say.
+pub(crate) fn stored_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relation {
+    table_relation(binder, table, !table.is_partitioned(), Purpose::Constraint)
+}
+
+/// Puts a table in scope to change or lock its own rows.
+pub(super) fn own_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relation {
+    table_relation(binder, table, true, Purpose::Find)
+}
+
+fn table_relation(binder: &mut Binder<'_>, table: &Arc<TableDef>, only: bool, purpose: Purpose) -> Relation {
+    let source = Source::Table(Table { def: Defined(table.clone()), only, purpose, policy: None, lock: None, sample: None });
+    Relation { source, ..binder.add_table(table, None) }
+}
+
+/// A relation's row id, then its columns. The rows of a view have the id 0.
+pub(super) fn id_and_columns(relation: &Relation) -> Vec<Expr> {
+    let id = if let Source::Table(_) = relation.source { relation.hidden(HiddenColumn::RowId) } else { Expr::integer(0, Type::INT8) };
+    std::iter::once(id).chain(relation.columns.iter().map(Column::expr)).collect()
+}
+
+/// The values by which [`Expr::with_columns`] spells out a relation's whole row. Rows in memory have only the columns.
+pub(super) fn spelled_out(relation: &Relation) -> HashMap<Id, Expr> {
+    relation.replaced_by(relation.columns.iter().map(Column::expr).collect())
+}
+
+pub(super) fn from_item(relation: Relation) -> FromItem {
+    FromItem::Relation(Box::new(relation))
+}
+
+/// `SELECT targets FROM from WHERE filter`
+pub(crate) fn select(binder: &mut Binder<'_>, targets: Vec<Expr>, from: Vec<Relation>, filter: Option<Expr>) -> Query {
+    query_of(binder, Select { targets, from: from.into_iter().map(from_item).collect(), filter, ..Select::default() })
+}
+
+/// A query whose result has all the targets.
+pub(super) fn query_of(binder: &mut Binder<'_>, mut select: Select) -> Query {
+    select.filter.take_if(|filter| *filter == Expr::boolean(true));
+    let columns = new_columns(binder, select.targets.iter().map(|target| target.ty));
+    Query::new(Body::Select(Box::new(select)), columns)
+}
+
+/// A query as a relation; with a view, behind that view's security barrier.
+pub(super) fn derived(binder: &mut Binder<'_>, query: Query, barrier: Option<&Defined<ViewDef>>) -> Relation {
+    let columns = query.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+    match barrier {
+        Some(view) => binder.new_relation(&view.name, columns, Source::View(view.clone(), Some(Box::new(query)))),
+        None => binder.new_relation("rows", columns, Source::Subquery(Box::new(query))),
+    }
+}
+
+/// `EXISTS (SELECT FROM relation WHERE filter)`
+pub(crate) fn exists(binder: &mut Binder<'_>, relation: Relation, filter: Expr) -> Expr {
+    let query = select(binder, vec![Expr::integer(1, Type::INT4)], vec![relation], Some(filter));
+    Expr::new(ExprKind::Subquery(Box::new(query), SubqueryKind::Exists), Type::BOOL)
+}
+
+pub(super) fn binary(binder: &mut Binder<'_>, left: Expr, operator: &str, right: Expr) -> Result<Expr, SqlError> {
+    binder.operator(operator, vec![left, right], Position::default())
+}
+
+/// `left IS NOT DISTINCT FROM right`
+pub(super) fn not_distinct(binder: &mut Binder<'_>, left: Expr, right: Expr) -> Result<Expr, SqlError> {
+    let ExprKind::Operator(equal, mut operands) = binary(binder, left, "=", right)?.kind else {
+        return Err(SqlError::internal("an equality is no operator"));
+    };
+    let distinct = Expr::new(ExprKind::Distinct(equal, Box::new([operands[0].take(), operands[1].take()])), Type::BOOL);
+    Ok(Expr::new(ExprKind::Not(Box::new(distinct)), Type::BOOL))
+}
+
+/// A CASE of conditions and results, without ELSE.
+pub(super) fn case(branches: Vec<[Expr; 2]>, ty: Type) -> Expr {
+    Expr::new(ExprKind::Case(Box::new(Case { operand: None, branches, otherwise: Expr::null(ty) })), ty)
+}
+
+/// A value that is computed only for the rows that meet a condition.
+pub(super) fn guarded(condition: &Expr, value: &Expr) -> Expr {
+    match value.kind {
+        ExprKind::Column(_) | ExprKind::Constant(_) => value.clone(),
+        _ if *condition == Expr::boolean(true) => value.clone(),
+        _ => case(vec![[condition.clone(), value.clone()]], value.ty),
+    }
+}
+
+/// The ids of all the columns that a FROM list has.
+pub(super) fn column_ids(from: &[FromItem]) -> HashSet<Id> {
+    let (mut ids, mut items) = (HashSet::new(), Vec::from_iter(from));
+    while let Some(item) = items.pop() {
+        match item {
+            FromItem::Join(join) => items.extend([&join.left, &join.right]),
+            FromItem::Relation(relation) => {
+                ids.extend(relation.columns.iter().map(|column| column.id).chain(HiddenColumn::ALL.map(|column| column.id(relation.id))));
+            }
+        }
+    }
+    ids
+}
+
+/// The columns of a FROM list that expressions read, each once.
+pub(super) fn columns_read(exprs: &[Expr], from: &[FromItem]) -> Vec<Column> {
+    let (mut unread, mut read) = (column_ids(from), vec![]);
+    for expr in exprs {
+        expr.walk(&mut |node| {
+            if let Node::Expr(expr) = node {
+                read.extend(expr.as_column().filter(|id| unread.remove(id)).map(|id| unnamed_column(id, expr.ty)));
+            }
+            true
+        });
+    }
+    read
+}
+
+/// A query that is built from the inside out.
+pub(super) struct Layers {
+    pub(super) from: Vec<FromItem>,
+    pub(super) conditions: Vec<Expr>,
+    /// The expressions that outer layers compute, the innermost first.
+    pub(super) later: VecDeque<Expr>,
+}
+
+impl Layers {
+    /// Moves the relations and conditions so far into a subquery. With `shared`, the subquery computes the next expression, which
+    /// the others read as the column with that id.
+    pub(super) fn nest(&mut self, binder: &mut Binder<'_>, shared: Option<Id>, barrier: Option<&Defined<ViewDef>>) {
+        let shared = shared.and_then(|id| Some((id, self.later.pop_front()?)));
+        let read = columns_read(self.later.make_contiguous(), &self.from);
+        let (ids, targets): (Vec<Id>, Vec<Expr>) = read.iter().map(|column| (column.id, column.expr())).chain(shared).unzip();
+        let query = self.take_query(binder, targets);
+        let relation = derived(binder, query, barrier);
+        let values: HashMap<Id, Expr> = ids.into_iter().zip(relation.columns.iter().map(Column::expr)).collect();
+        self.later.iter_mut().for_each(|expr| expr.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned())));
+        self.from.push(from_item(relation));
+    }
+
+    /// Computes the next expressions once for each row, under these ids, and selects the remaining ones.
+    pub(super) fn finish(mut self, binder: &mut Binder<'_>, shared: Vec<Id>) -> Query {
+        shared.into_iter().for_each(|id| self.nest(binder, Some(id), None));
+        let targets = std::mem::take(&mut self.later).into();
+        self.take_query(binder, targets)
+    }
+
+    fn take_query(&mut self, binder: &mut Binder<'_>, targets: Vec<Expr>) -> Query {
+        let filter = Some(Expr::and(std::mem::take(&mut self.conditions)));
+        query_of(binder, Select { targets, from: std::mem::take(&mut self.from), filter, ..Select::default() })
+    }
+}

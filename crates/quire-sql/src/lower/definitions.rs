@@ -1,0 +1,147 @@
+//! The stored expressions of tables, triggers and domains, bound and ready to evaluate without a plan.
+
+use std::sync::Arc;
+
+use datafusion::execution::SessionState;
+use datafusion::physical_expr::PhysicalExpr;
+use quire_binder::stored::{Definition, Site, expression_text, key_type};
+use quire_binder::tree::{Column, Expr, Statement};
+use quire_binder::{Binder, Clause, Dependency, Environment, FunctionArguments, Options, Type};
+use quire_types::{ColumnDef, ColumnId, FunctionBody, FunctionDef, IndexForm, KeyPart, TableDef};
+
+use crate::SqlError;
+use crate::lower::environment::SessionEnvironment;
+use crate::lower::row_expressions;
+use crate::transaction::scope::ScopeCell;
+
+type Compiled = Arc<dyn PhysicalExpr>;
+
+/// Expressions over the columns of a row.
+pub(crate) struct BoundRow {
+    pub(crate) columns: Vec<Column>,
+    pub(crate) exprs: Vec<Expr>,
+}
+
+impl BoundRow {
+    fn of(mut definition: Definition<'_>) -> BoundRow {
+        definition.expand_hidden_columns();
+        BoundRow { columns: definition.relations.into_iter().flat_map(|relation| relation.columns).collect(), exprs: vec![definition.expr] }
+    }
+
+    /// The places of the columns that the expressions read.
+    pub(crate) fn reads(&self) -> Vec<usize> {
+        let is_read = |column: &Column| self.exprs.iter().any(|expr| expr.any(&mut |part| part.as_column() == Some(column.id)));
+        (0..self.columns.len()).filter(|at| is_read(&self.columns[*at])).collect()
+    }
+
+    /// Compiles the expressions for batches of `columns`.
+    pub(crate) fn compile(&self, state: &SessionState, cell: &ScopeCell) -> Result<Vec<Compiled>, SqlError> {
+        self.exprs.iter().map(|expr| row_expressions::compile(state, cell, expr, &self.columns)).collect()
+    }
+}
+
+/// Binds conditions and keys of a table. A key gets the type that is stored with it.
+pub(crate) fn bind_over(cell: &ScopeCell, table: &TableDef, texts: &[(&str, Clause)]) -> Result<BoundRow, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let mut binder = Binder::new(&env, Options::default(), vec![]);
+    let columns = binder.add_table(&Arc::new(table.clone()), None).columns;
+    // A partition's rows are tested by the keys of the tables above it.
+    let above = env.catalog().ancestors(table);
+    let bind = |&(text, clause): &(&str, Clause)| match (
+        clause,
+        key_type(table, text).or_else(|| above.iter().find_map(|above| key_type(above, text))),
+    ) {
+        (Clause::Check | Clause::IndexPredicate, _) => binder.stored_condition(text, clause),
+        (_, Some(ty)) => binder.stored_key(text, ty),
+        (_, None) => binder.stored_expression(text, clause),
+    };
+    Ok(BoundRow { columns, exprs: texts.iter().map(bind).collect::<Result<_, _>>()? })
+}
+
+/// Compiles a condition or a key for batches of all the table's columns.
+pub(crate) fn compile_stored(
+    state: &SessionState,
+    cell: &ScopeCell,
+    table: &TableDef,
+    sql: &str,
+    clause: Clause,
+) -> Result<Compiled, SqlError> {
+    Ok(bind_over(cell, table, &[(sql, clause)])?.compile(state, cell)?.remove(0))
+}
+
+/// Compiles a generated column for batches of all the table's columns.
+pub(crate) fn compile_generated(
+    state: &SessionState,
+    cell: &ScopeCell,
+    table: &TableDef,
+    column: &ColumnDef,
+    sql: &str,
+) -> Result<Compiled, SqlError> {
+    let bound = Site::Generated(table, &column.name, Type::of_column(column, &cell.catalog())).read(&SessionEnvironment::new(cell), sql)?;
+    Ok(BoundRow::of(bound).compile(state, cell)?.remove(0))
+}
+
+/// A column's DEFAULT or the next value of its identity, in the column's type.
+pub(crate) fn bind_default(cell: &ScopeCell, column: &ColumnDef) -> Result<Option<Expr>, SqlError> {
+    Binder::new(&SessionEnvironment::new(cell), Options::default(), vec![]).column_default(column)
+}
+
+/// Compiles [`bind_default`] for batches without columns.
+pub(crate) fn compile_default(state: &SessionState, cell: &ScopeCell, column: &ColumnDef) -> Result<Option<Compiled>, SqlError> {
+    bind_default(cell, column)?.map(|default| row_expressions::compile(state, cell, &default, &[])).transpose()
+}
+
+/// A trigger's WHEN, over the columns of OLD and then those of NEW.
+pub(crate) fn trigger_condition(cell: &ScopeCell, table: &TableDef, sql: &str) -> Result<BoundRow, SqlError> {
+    Site::Trigger(table).read(&SessionEnvironment::new(cell), sql).map(BoundRow::of)
+}
+
+/// A CHECK of a domain, over one column.
+pub(crate) fn domain_check(cell: &ScopeCell, base: Type, sql: &str) -> Result<BoundRow, SqlError> {
+    Site::Domain(base).read(&SessionEnvironment::new(cell), sql).map(BoundRow::of)
+}
+
+/// The columns that a stored expression of a table names, in the order of their first use.
+pub(crate) fn columns_read(cell: &ScopeCell, table: &TableDef, sql: &str) -> Result<Vec<ColumnId>, SqlError> {
+    Ok(Site::Table(table, Clause::IndexExpression).read(&SessionEnvironment::new(cell), sql)?.columns())
+}
+
+/// The statements of a body that is bound when its function is made, and what they name; none for a body in quotes.
+pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Result<(Vec<Statement>, Vec<Dependency>), SqlError> {
+    let (mut statements, mut dependencies) = (vec![], vec![]);
+    if let FunctionBody::Parsed { sql, .. } = &function.body {
+        for statement in env.parse_statements(sql)? {
+            let (bound, findings) = FunctionArguments(function).bind(env, &statement, false)?;
+            statements.push(bound);
+            dependencies.extend(findings.dependencies);
+        }
+    }
+    Ok((statements, dependencies))
+}
+
+/// `None` for a stored text that no longer binds, because something that it names is gone. Such a definition depends on nothing.
+pub(crate) fn if_meaningful<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+    match bound {
+        Err(error) if ["42", "22", "3F", "0A"].iter().any(|class| error.code.starts_with(class)) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// What PostgreSQL calls the columns of an index: the keys, then those of INCLUDE.
+pub(crate) fn index_column_names(cell: &ScopeCell, table: &TableDef, form: &IndexForm) -> Vec<String> {
+    let column = |id: &ColumnId| table.column(*id).map(|column| column.name.clone());
+    let keys = form.keys.iter().map(|key| match &key.part {
+        KeyPart::Column(id) => column(id),
+        KeyPart::Expression { sql, .. } => {
+            let env = SessionEnvironment::new(cell);
+            let name = Binder::new(&env, Options::default(), vec![]).column_name(&expression_text(&env, sql).ok()?);
+            Some(name).filter(|name| name != "?column?")
+        }
+    });
+    let mut names: Vec<String> = vec![];
+    for name in keys.chain(form.included.iter().map(column)).map(|name| name.unwrap_or_else(|| "expr".into())) {
+        let free = std::iter::once(name.clone()).chain((1..).map(|number| format!("{name}{number}"))).find(|name| !names.contains(name));
+        names.extend(free);
+    }
+    names
+}

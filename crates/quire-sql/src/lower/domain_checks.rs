@@ -1,0 +1,183 @@
+//! The constraints of domains: on a value, on the elements of an array, and on the fields of a composite value.
+
+use std::cell::Cell;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::{filter, is_not_null};
+use arrow::datatypes::{DataType, Schema};
+use arrow::record_batch::RecordBatch;
+use datafusion::common::config::ConfigOptions;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::physical_expr::PhysicalExpr;
+use quire_binder::{Result, SqlError, Type};
+use quire_functions::functions::{home_of, sql_error};
+use quire_functions::values::{self, Shape};
+use quire_types::TypeId;
+
+use crate::base::errors::datafusion_error;
+use crate::lower::Lowering;
+use crate::lower::definitions::domain_check;
+use crate::lower::value::Value;
+use crate::table::unique_key::arrow_error;
+use crate::transaction::scope::ScopeCell;
+
+/// What the values of a type must satisfy, in the order of checking.
+#[derive(Debug)]
+pub(crate) struct DomainChecks(Vec<Rule>);
+
+#[derive(Debug)]
+enum Rule {
+    Elements(DomainChecks),
+    Fields(TypeId, Vec<DomainChecks>, Arc<ConfigOptions>),
+    NotNull { domain: String },
+    Check { domain: String, name: String, condition: Arc<dyn PhysicalExpr>, schema: Arc<Schema> },
+}
+
+impl DomainChecks {
+    pub(crate) fn of(state: &SessionState, cell: &ScopeCell, ty: Type) -> Result<DomainChecks> {
+        if ty.is_builtin() { Ok(DomainChecks(vec![])) } else { Lowering::new(state, cell).domain_checks(ty) }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Checks values that are held as tables store them.
+    pub(crate) fn check(&self, values: &ArrayRef) -> Result<()> {
+        self.0.iter().try_for_each(|rule| rule.check(values))
+    }
+}
+
+impl Rule {
+    fn check(&self, values: &ArrayRef) -> Result<()> {
+        match self {
+            Rule::Elements(checks) => values.as_list::<i32>().iter().flatten().try_for_each(|list| checks.check(&Shape::split(&list).1)),
+            Rule::Fields(id, checks, config) => {
+                let given = is_not_null(values).and_then(|are_given| filter(values, &are_given)).map_err(arrow_error)?;
+                let rows = values::parts(&given, *id, &home_of(config))?;
+                checks.iter().zip(rows.as_struct().columns()).try_for_each(|(checks, column)| checks.check(column))
+            }
+            Rule::NotNull { .. } if values.logical_null_count() == 0 => Ok(()),
+            Rule::NotNull { domain } => Err(SqlError::new("23502", format!("domain \"{domain}\" does not allow null values"))),
+            Rule::Check { domain, name, condition, schema } => {
+                let rows = RecordBatch::try_new(schema.clone(), vec![values.clone()]).map_err(arrow_error)?;
+                let truths = condition.evaluate(&rows).and_then(|truths| truths.into_array(values.len())).map_err(datafusion_error)?;
+                if truths.as_boolean().false_count() == 0 {
+                    return Ok(());
+                }
+                Err(SqlError::new("23514", format!("value for domain \"{domain}\" violates check constraint \"{name}\""))
+                    .on_constraint(name))
+            }
+        }
+    }
+}
+
+impl Lowering<'_> {
+    /// The value, once it has passed the checks of its type.
+    pub(super) fn within_domains(&self, value: Value) -> Result<Value> {
+        let checks = self.domain_checks(value.ty)?;
+        if checks.is_empty() {
+            return Ok(value);
+        }
+        let Value { expr, ty, field } = self.widest(value)?;
+        Ok(Value::new(
+            ScalarUDF::from(InDomain { ty, checks, signature: Signature::any(1, Volatility::Immutable) }).call(vec![expr]),
+            ty,
+            field,
+        ))
+    }
+
+    fn domain_checks(&self, ty: Type) -> Result<DomainChecks> {
+        let (base, mut rules) = (ty.base(&self.catalog), vec![]);
+        if ty.is_builtin() {
+            return Ok(DomainChecks(rules));
+        }
+        if let Some(element) = base.element(&self.catalog) {
+            rules.extend(Some(self.domain_checks(element)?).filter(|checks| !checks.is_empty()).map(Rule::Elements));
+        } else if let Some(attributes) = base.attributes(&self.catalog) {
+            let checks = attributes.iter().map(|(_, ty)| self.domain_checks(*ty)).collect::<Result<Vec<_>>>()?;
+            if !checks.iter().all(DomainChecks::is_empty) {
+                rules.push(Rule::Fields(TypeId(base.oid), checks, self.state.config_options().clone()));
+            }
+        }
+        for def in self.catalog.types.domains(TypeId(ty.oid)) {
+            let Some(domain) = def.domain() else { continue };
+            rules.extend(domain.not_null.then(|| Rule::NotNull { domain: def.lasting_name() }));
+            for (name, sql) in &domain.checks {
+                let bound = domain_check(self.cell, base, sql)?;
+                let condition = Nested::enter().and_then(|_nested| bound.compile(self.state, self.cell))?.remove(0);
+                let schema = Arc::new(Schema::new(vec![domain.ty.field(&bound.columns[0].name, true)]));
+                rules.push(Rule::Check { domain: def.lasting_name(), name: name.clone(), condition, schema });
+            }
+        }
+        Ok(DomainChecks(rules))
+    }
+}
+
+/// A check may cast to a domain, even to its own. No schema nests checks this deep unless they form a circle.
+const NESTING_MAX: usize = 16;
+
+thread_local! {
+    static NESTING: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Counts the checks that this thread is compiling.
+struct Nested;
+
+impl Nested {
+    fn enter() -> Result<Nested> {
+        let (depth, nested) = (NESTING.replace(NESTING.get() + 1), Nested);
+        if depth < NESTING_MAX { Ok(nested) } else { Err(SqlError::new("54001", "stack depth limit exceeded")) }
+    }
+}
+
+impl Drop for Nested {
+    fn drop(&mut self) {
+        NESTING.set(NESTING.get() - 1);
+    }
+}
+
+/// Returns its argument, or fails.
+#[derive(Debug)]
+struct InDomain {
+    ty: Type,
+    checks: DomainChecks,
+    signature: Signature,
+}
+
+impl PartialEq for InDomain {
+    fn eq(&self, other: &Self) -> bool {
+        self.ty == other.ty
+    }
+}
+
+impl Eq for InDomain {}
+
+impl Hash for InDomain {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.ty.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for InDomain {
+    fn name(&self) -> &str {
+        "quire_domain"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, given: &[DataType]) -> datafusion::common::Result<DataType> {
+        Ok(given[0].clone())
+    }
+
+    fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> datafusion::common::Result<ColumnarValue> {
+        let value = args.args.remove(0);
+        self.checks.check(&value.to_array(1)?).map_err(sql_error)?;
+        Ok(value)
+    }
+}

@@ -1,0 +1,140 @@
+//! The session as the binder sees it.
+
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast;
+use quire_binder::tree::{Constant, Expr, Source};
+use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
+use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, TableDef};
+
+use crate::SqlError;
+use crate::base::constants;
+use crate::base::settings::Planning;
+use crate::lower::kernels::foreign_signature;
+use crate::postgres::relations;
+use crate::syntax::expressions::parse_sql_expression;
+use crate::syntax::parse;
+use crate::transaction::scope::ScopeCell;
+use crate::values::TimeContext;
+
+/// Bytes of function bodies that replace calls in one statement: some 10,000 more expressions to plan.
+const INLINED_BYTES_MAX: usize = 100_000;
+
+/// The settings and the time by which literals are read.
+#[derive(Clone)]
+pub(crate) struct LiteralContext {
+    pub(crate) planning: Arc<Planning>,
+    /// What `now` means, in microseconds since 1970.
+    pub(crate) now: i64,
+}
+
+/// The definitions and settings of a session, for one statement.
+pub(crate) struct SessionEnvironment<'a> {
+    cell: &'a ScopeCell,
+    pub(crate) catalog: Arc<Catalog>,
+    search_path: Arc<[String]>,
+    literals: LiteralContext,
+    home: OnceCell<TimeContext<'static>>,
+
+    has_transient_literal: Cell<bool>,
+    inlined_bytes: Cell<usize>,
+}
+
+impl<'a> SessionEnvironment<'a> {
+    /// The environment of the cell's current scope.
+    pub(crate) fn new(cell: &'a ScopeCell) -> SessionEnvironment<'a> {
+        let planning = cell.settings().lock().in_force().planning.clone();
+        SessionEnvironment {
+            cell,
+            catalog: cell.catalog(),
+            search_path: planning.search_path.clone(),
+            literals: LiteralContext { planning, now: cell.moments.transaction() },
+            home: OnceCell::new(),
+
+            has_transient_literal: Cell::new(false),
+            inlined_bytes: Cell::new(0),
+        }
+    }
+
+    /// Uses other definitions than the scope's.
+    pub(crate) fn with_catalog(self, catalog: Arc<Catalog>) -> Self {
+        SessionEnvironment { catalog, ..self }
+    }
+
+    /// Reads literals as at another time.
+    pub(crate) fn with_literals(self, literals: LiteralContext) -> Self {
+        SessionEnvironment { literals, ..self }
+    }
+
+    /// Whether a literal was read that may mean another value later: `'today'`, or the name of a `regclass`.
+    pub(crate) fn has_transient_literal(&self) -> bool {
+        self.has_transient_literal.get()
+    }
+
+    fn home(&self) -> &TimeContext<'static> {
+        let LiteralContext { planning, now } = &self.literals;
+        let home = || TimeContext::new(planning.time_zone.to_string(), *now).styled(planning.style);
+        self.home.get_or_init(|| self.cell.types.known_at(home()).with_types_of(self.catalog.clone()))
+    }
+}
+
+impl Environment for SessionEnvironment<'_> {
+    fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    fn search_path(&self) -> &[String] {
+        &self.search_path
+    }
+
+    fn role(&self) -> Result<RoleId, SqlError> {
+        Ok(self.cell.identity()?.current)
+    }
+
+    fn parse_statements(&self, sql: &str) -> Result<Vec<ast::Statement>, SqlError> {
+        parse::parse(sql)
+    }
+
+    fn parse_expression(&self, sql: &str) -> Result<ast::Expr, SqlError> {
+        parse_sql_expression(sql)
+    }
+
+    fn read_literal(&self, text: &str, ty: Type) -> Result<Constant, SqlError> {
+        if let Some(constant) = constants::read_plain(text, ty) {
+            return Ok(constant);
+        }
+        if ty.sql_type(&self.catalog).is_some_and(|held| constants::is_transient(text, held)) {
+            self.has_transient_literal.set(true);
+        }
+        constants::read(text, ty, &self.catalog, self.home())
+    }
+
+    fn show_constant(&self, constant: &Constant, ty: Type) -> Result<String, SqlError> {
+        constants::show(constant, ty, &self.catalog, self.home())
+    }
+
+    fn external_relation(&self, schema: Option<&str>, name: &str) -> Option<ExternalRelation> {
+        let relation = relations::find(schema?, name)?;
+        let columns = relation.columns.iter().map(|column| (column.name.to_string(), column.sql_type())).collect();
+        Some(ExternalRelation { source: Source::System(relation.schema, relation.name), oid: relation.oid as u32, columns })
+    }
+
+    fn policies(&self, table: &TableDef, role: RoleId) -> Result<Option<Vec<PolicyDef>>, SqlError> {
+        self.cell.policies(table, role)
+    }
+
+    fn foreign_function(&self, name: &str, args: &[Expr]) -> Option<ForeignSignature> {
+        foreign_signature(&self.cell.state()?.read_recursive(), name, args)
+    }
+
+    fn may_inline(&self, function: &Arc<FunctionDef>) -> bool {
+        let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
+        self.inlined_bytes.set(self.inlined_bytes.get() + sql.len());
+        let may_execute = |role| self.catalog.allows(&Need { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE });
+        // At an earlier point the call itself checks that the function is still defined so.
+        self.inlined_bytes.get() <= INLINED_BYTES_MAX
+            && self.role().is_ok_and(may_execute)
+            && matches!(self.cell.restricted_point(), Ok(None))
+    }
+}

@@ -1,0 +1,107 @@
+//! CASE, `coalesce`, `greatest`, `least` and `nullif`.
+
+use arrow::datatypes::DataType;
+use datafusion::functions::core::{greatest, least};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
+use quire_binder::tree::{self, Choice};
+use quire_binder::{Result, Type, builtins};
+use quire_functions::functions::operator_call;
+
+use super::comparisons::comparison_of;
+use crate::lower::Lowering;
+use crate::lower::keys::KeyKind;
+use crate::lower::numeric::Scaled;
+use crate::lower::value::{Value, is_repeatable, pinned};
+
+impl Lowering<'_> {
+    pub(super) fn case(&mut self, case: &tree::Case, ty: Type) -> Result<Value> {
+        let mut has_operand = false;
+        if let Some((id, operand)) = &case.operand {
+            let operand = self.reusable(operand)?;
+            // DataFusion's lookup of constants panics on bytes of a fixed length.
+            has_operand = !operand.data_type().is_nested() && !matches!(operand.data_type(), DataType::FixedSizeBinary(_));
+            self.define(*id, operand);
+        }
+        let (mut conditions, mut results) = (vec![], vec![]);
+        for [condition, result] in &case.branches {
+            conditions.push(self.condition(condition)?);
+            results.push(self.expr(result)?);
+        }
+        results.push(self.expr(&case.otherwise)?);
+        match has_operand.then(|| with_one_operand(&conditions)).flatten() {
+            Some((operand, values)) => self.chosen(Some(operand), values, results, ty),
+            None => self.chosen(None, conditions, results, ty),
+        }
+    }
+
+    /// There is one result more than there are conditions.
+    fn chosen(&self, operand: Option<Expr>, conditions: Vec<Expr>, results: Vec<Value>, ty: Type) -> Result<Value> {
+        if let Some(scaled) = Scaled::of(&results, ty).filter(|_| operand.iter().chain(&conditions).all(is_repeatable)) {
+            let scale = case_of(operand.clone(), conditions.clone(), scaled.scales.clone());
+            return Ok(scaled.chosen(case_of(operand, conditions, scaled.decimals.clone()), scale));
+        }
+        let results = self.unify(results, ty)?;
+        let field = results[0].field.clone();
+        Ok(Value::new(case_of(operand, conditions, results.into_iter().map(|result| result.expr).collect()), ty, field))
+    }
+
+    pub(super) fn choice(&mut self, choice: Choice, arguments: &[tree::Expr], ty: Type) -> Result<Value> {
+        let mut values = vec![];
+        for (at, argument) in arguments.iter().enumerate() {
+            values.push(if choice == Choice::Coalesce && at + 1 < arguments.len() {
+                self.reusable(argument)?
+            } else {
+                self.expr(argument)?
+            });
+        }
+        let call = |arguments: Vec<Expr>| match choice {
+            Choice::Coalesce => operator_call("coalesce", arguments),
+            Choice::Greatest => greatest().call(arguments),
+            Choice::Least => least().call(arguments),
+        };
+        if let Some(scaled) = Scaled::of(&values, ty).filter(|scaled| values.len() > 1 && scaled.decimals.iter().all(is_repeatable)) {
+            let (decimal, before_last) = (call(scaled.decimals.clone()), scaled.decimals[..values.len() - 1].to_vec());
+            let scale = match choice {
+                Choice::Coalesce => case_of(None, before_last.into_iter().map(Expr::is_not_null).collect(), scaled.scales.clone()),
+                _ => case_of(Some(decimal.clone()), before_last, scaled.scales.clone()),
+            };
+            return Ok(scaled.chosen(decimal, scale));
+        }
+        let values = self.unify(values, ty)?;
+        let field = values[0].field.clone();
+        if choice == Choice::Coalesce || field.data_type().is_primitive() && self.key(&values[0], KeyKind::Order)?.is_none() {
+            return Ok(Value::new(call(values.into_iter().map(|value| value.expr).collect()), ty, field));
+        }
+        Ok(pinned(if choice == Choice::Greatest { "quire_greatest" } else { "quire_least" }, values, ty, field))
+    }
+
+    pub(super) fn null_if(&mut self, equals: &'static builtins::Operator, pair: &[tree::Expr; 2], ty: Type) -> Result<Value> {
+        let [value, other] = self.pair(pair)?;
+        let value = self.unify(vec![value], ty)?.remove(0);
+        if comparison_of(equals).is_some() {
+            let [own, other] = self.in_one_type(Operator::Eq, value.clone(), other.clone())?;
+            if own.data_type() == value.data_type() {
+                return Ok(pinned("quire_nullif", vec![own, other], ty, value.field));
+            }
+        }
+        let value = self.once(value)?;
+        let is_equal = self.operator(equals, vec![value.clone(), other], Type::BOOL)?.expr;
+        self.chosen(None, vec![is_equal], vec![Value::null(ty, value.field.clone())?, value], ty)
+    }
+}
+
+/// The common left side of equalities, and their right sides. DataFusion evaluates such an operand once, and looks up constants.
+fn with_one_operand(conditions: &[Expr]) -> Option<(Expr, Vec<Expr>)> {
+    let Expr::BinaryExpr(BinaryExpr { left: operand, .. }) = conditions.first()? else { return None };
+    let value = |condition: &Expr| match condition {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if left == operand => Some(right.as_ref().clone()),
+        _ => None,
+    };
+    Some((operand.as_ref().clone(), conditions.iter().map(value).collect::<Option<_>>()?))
+}
+
+fn case_of(operand: Option<Expr>, conditions: Vec<Expr>, mut results: Vec<Expr>) -> Expr {
+    let otherwise = results.pop().filter(|otherwise| !otherwise.as_literal().is_some_and(|literal| literal.is_null()));
+    let branches = conditions.into_iter().map(Box::new).zip(results.into_iter().map(Box::new)).collect();
+    Expr::Case(Case::new(operand.map(Box::new), branches, otherwise.map(Box::new)))
+}

@@ -1,0 +1,57 @@
+//! Chooses how an operator is computed. Comparisons, arithmetic of numbers and LIKE become DataFusion's own where they can.
+
+use datafusion::logical_expr::{Expr, Like, Operator, binary_expr};
+use quire_binder::{Result, Type, builtins};
+use quire_functions::functions::{BYTES_AS_CHARACTERS, operator_call};
+use quire_types::SqlType;
+
+use super::comparisons::comparison_of;
+use crate::lower::Lowering;
+use crate::lower::numeric::{Overflow, arithmetic_of};
+use crate::lower::value::{Value, widened};
+
+impl Lowering<'_> {
+    pub(crate) fn operator(&mut self, operator: &'static builtins::Operator, operands: Vec<Value>, ty: Type) -> Result<Value> {
+        let [left, right] = match (<[Value; 2]>::try_from(operands), arithmetic_of(operator)) {
+            (Ok([left, right]), Some(op)) => return self.arithmetic(op, left, right, ty),
+            (Ok(pair), None) => pair,
+            (Err(mut operands), Some(Operator::Plus)) => return Ok(Value { ty, ..operands.remove(0) }),
+            (Err(mut operands), Some(_)) => return Ok(self.negated(Value { ty, ..operands.remove(0) })),
+            (Err(operands), None) => return self.operator_kernel(operator, operands, ty),
+        };
+        match comparison_of(operator) {
+            Some(op) => self.compare(op, left, right).map(Value::boolean),
+            None if matches!(operator.name, "~~" | "~~*" | "!~~" | "!~~*") => self.like(operator, left, right).map(Value::boolean),
+            None => self.operator_kernel(operator, vec![left, right], ty),
+        }
+    }
+
+    fn arithmetic(&self, op: Operator, left: Value, right: Value, ty: Type) -> Result<Value> {
+        if ty.is(Type::NUMERIC) {
+            return Ok(self.numeric_arithmetic(op, left, right, Overflow::Widens));
+        }
+        let field = self.field_of(ty)?;
+        let [left, right] = [left, right].map(|value| widened(value, field.data_type().clone()).expr);
+        let name = match op {
+            Operator::Plus => "quire_add",
+            Operator::Minus => "quire_subtract",
+            Operator::Multiply => "quire_multiply",
+            Operator::Divide => "quire_divide",
+            _ => return Ok(Value::new(binary_expr(left, op, right), ty, field)),
+        };
+        Ok(self.folded(Value::new(operator_call(name, vec![left, right]), ty, field)))
+    }
+
+    fn like(&self, operator: &builtins::Operator, text: Value, pattern: Value) -> Result<Expr> {
+        let written = pattern.as_literal().and_then(|literal| literal.try_as_str().flatten()).unwrap_or_default();
+
+        let ignores_blanks = written.ends_with('%') && !written.trim_end_matches('%').ends_with([' ', '_', '\\']);
+        let text = if ignores_blanks { self.trimmed(text)? } else { self.padded(text)? };
+        let [text, pattern] = [text, pattern].map(|value| match value.sql_type() {
+            SqlType::Bytea => Box::new(operator_call(BYTES_AS_CHARACTERS, vec![value.expr])),
+            _ => Box::new(value.expr),
+        });
+        let ignores_case = operator.name.ends_with('*') || operator.operands[0] == Type::CITEXT;
+        Ok(Expr::Like(Like::new(operator.name.starts_with('!'), text, pattern, None, ignores_case)))
+    }
+}

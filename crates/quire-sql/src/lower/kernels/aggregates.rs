@@ -1,0 +1,272 @@
+//! Aggregates, for groups and windows alike. Each becomes calls of DataFusion's aggregates and an expression over their results.
+
+use std::sync::Arc;
+
+use arrow::compute::SortOptions;
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::functions_aggregate::count::count_udaf;
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort};
+use datafusion::logical_expr::{AggregateUDF, Expr, lit, when};
+use quire_binder::tree::{self, Aggregate, Function, SortKey};
+use quire_binder::{Result, SqlError, Type};
+use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
+use quire_walk::Walk;
+
+use super::missing::described;
+use super::registry::{coerced, unregistered};
+use super::table::{Kernel, kernel_of};
+use crate::base::errors::datafusion_error;
+use crate::lower::keys::KeyKind;
+use crate::lower::value::is_constant;
+use crate::lower::{Lowering, Value};
+
+/// The registered aggregates whose result depends on the order of the rows.
+pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value", "last_value", "nth_value"];
+
+/// How an aggregate is computed.
+#[derive(Clone, Copy)]
+pub(super) enum Aggregation {
+    /// The registered aggregate of the same name, which carries out DISTINCT itself.
+    Registered,
+    Count,
+    Sum,
+    IntervalSum,
+    Extreme,
+    /// `all(array_agg(each(arguments)))`
+    Gathered {
+        each: Option<(&'static str, Type)>,
+        all: Option<&'static str>,
+    },
+    Joined,
+    OrderedSet,
+    Hypothetical,
+}
+
+/// Adds a call with its result's field to the plan, and returns the call's column.
+type Emit<'e> = &'e mut dyn FnMut(AggregateFunction, FieldRef) -> Result<Expr>;
+
+/// One aggregate while it is lowered.
+struct Input<'a, 'e> {
+    aggregate: &'a Aggregate,
+    filter: Option<Expr>,
+    emit: Emit<'e>,
+}
+
+impl Input<'_, '_> {
+    fn emit(&mut self, function: Arc<AggregateUDF>, args: Vec<Expr>, distinct: bool, order: Vec<Sort>, field: FieldRef) -> Result<Expr> {
+        let nulls = self.aggregate.ignores_nulls.then_some(NullTreatment::IgnoreNulls);
+        (self.emit)(AggregateFunction::new_udf(function, args, distinct, self.filter.clone().map(Box::new), order, nulls), field)
+    }
+
+    /// The result has the field that the function declares, and no SQL type yet.
+    fn call(&mut self, function: Arc<AggregateUDF>, args: Vec<Value>, distinct: bool, order: Vec<Sort>) -> Result<Value> {
+        let (args, fields) = coerced(function.as_ref(), args)?;
+        let field = function.return_field(&fields).map_err(datafusion_error)?;
+        Ok(Value::new(self.emit(function, args, distinct, order, field.clone())?, Type::ANY, field))
+    }
+
+    /// DataFusion computes arguments before it applies FILTER, so an argument that can fail gets the filter as a guard.
+    fn guarded(&self, value: Value) -> Result<Value> {
+        let Some(filter) = &self.filter else { return Ok(value) };
+        let refuses_infinity = |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "quire_timestamp_subtract"));
+        let may_fail = quire_optimizer::may_fail(&value.expr) || value.expr.exists(refuses_infinity).map_err(datafusion_error)?;
+        if !may_fail || is_constant(&value.expr) {
+            return Ok(value);
+        }
+        Ok(Value { expr: when(filter.clone(), value.expr).end().map_err(datafusion_error)?, ..value })
+    }
+}
+
+impl Lowering<'_> {
+    pub(crate) fn aggregate(&mut self, aggregate: &Aggregate, emit: Emit<'_>) -> Result<Value> {
+        let aggregation = match aggregate.call.function {
+            Function::User(_) => return self.user_aggregate(aggregate, emit),
+            Function::Foreign(..) => Aggregation::Registered,
+            Function::Builtin(signature) => match kernel_of(signature) {
+                Kernel::Aggregate(aggregation) => aggregation,
+                _ => return Err(SqlError::unsupported(described(signature, &self.catalog))),
+            },
+        };
+        let filter = aggregate.filter.as_ref().map(|filter| self.condition(filter)).transpose()?;
+        let input = &mut Input { aggregate, filter, emit };
+        let value = match aggregation {
+            Aggregation::Registered => self.registered_aggregate(input),
+            Aggregation::Count => self.count_aggregate(input),
+            Aggregation::Sum => self.sum_aggregate(input),
+            Aggregation::IntervalSum => self.interval_sum(input),
+            Aggregation::Extreme => self.min_or_max(input),
+            Aggregation::Gathered { each, all } => self.gathering_aggregate(input, each, all),
+            Aggregation::Joined => self.string_agg(input),
+            Aggregation::OrderedSet => self.ordered_set(input),
+            Aggregation::Hypothetical => self.hypothetical(input),
+        }?;
+        if value.ty == Type::ANY { self.produced_value(value.expr, value.field.data_type(), aggregate.ty) } else { Ok(value) }
+    }
+
+    fn aggregate_named(&self, name: &str) -> Result<Arc<AggregateUDF>> {
+        self.state.aggregate_functions().get(name).cloned().ok_or_else(|| unregistered(name))
+    }
+
+    fn aggregated_value(&mut self, input: &Input, expr: &tree::Expr) -> Result<Value> {
+        input.guarded(self.expr(expr)?)
+    }
+
+    fn aggregated_values(&mut self, input: &Input) -> Result<Vec<Value>> {
+        input.aggregate.call.args.iter().map(|arg| self.aggregated_value(input, arg)).collect()
+    }
+
+    /// The keys of ORDER BY; with DISTINCT, followed by the arguments. Accumulators miscount keys that are constant or repeated.
+    fn aggregate_order(&mut self, input: &Input) -> Result<Vec<Sort>> {
+        let Aggregate { call, order, distinct, .. } = input.aggregate;
+        let written = order.iter().map(|SortKey { key, descending, nulls_first }| (key, *descending, *nulls_first));
+        let mut keys: Vec<Sort> = vec![];
+        for (key, descending, nulls_first) in written.chain(call.args.iter().filter(|_| *distinct).map(|arg| (arg, false, false))) {
+            let value = self.aggregated_value(input, key)?;
+            let key = self.key(&value, KeyKind::Order)?.unwrap_or(value.expr);
+            if !is_constant(&key) && keys.iter().all(|known| known.expr != key) {
+                keys.push(key.sort(!descending, nulls_first));
+            }
+        }
+        Ok(keys)
+    }
+
+    fn registered_aggregate(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, distinct, order, .. } = input.aggregate;
+        let (function, mut args) = (self.aggregate_named(call.function.name())?, self.aggregated_values(input)?);
+        if let Some(by) = order.first().filter(|_| function.supports_within_group_clause()) {
+            args.insert(0, self.aggregated_value(input, &by.key)?);
+        }
+        if matches!(call.function, Function::Foreign(..)) {
+            args = self.foreign_arguments(args)?;
+        }
+        // DataFusion turns a DISTINCT of equal arguments into groups, and then expects a single argument.
+        if *distinct && matches!(args.as_slice(), [x, y] if x.expr == y.expr && y.ty == Type::FLOAT8) {
+            args[1].expr = args[0].expr.clone() + lit(0.0);
+        }
+        let order = if function.supports_within_group_clause() || IN_ORDER.contains(&function.name()) {
+            self.aggregate_order(input)?
+        } else {
+            vec![]
+        };
+        input.call(function, args, *distinct, order)
+    }
+
+    fn count_aggregate(&mut self, input: &mut Input) -> Result<Value> {
+        let counted = match self.aggregated_values(input)?.pop() {
+            Some(value) if input.aggregate.distinct => self.key_value(&value, KeyKind::Equality)?.unwrap_or(value),
+            Some(value) => value,
+            None => Value::scalar(1_i64.into(), Type::INT8),
+        };
+        input.call(count_udaf(), vec![counted], input.aggregate.distinct, vec![])
+    }
+
+    fn sum_aggregate(&mut self, input: &mut Input) -> Result<Value> {
+        let aggregate = input.aggregate;
+        let value = input.guarded(self.addend(&aggregate.call.args[0])?)?;
+        // DataFusion's DISTINCT goes by the bytes.
+        let needs_keys = aggregate.distinct && *value.data_type() == DataType::LargeBinary;
+        self.sum_or_average(aggregate, value, &mut |function, arg, field| {
+            let function = if needs_keys { kernels::of_distinct(function, SortOptions::default()) } else { function };
+            input.emit(function, vec![arg], aggregate.distinct && !needs_keys, vec![], field)
+        })
+    }
+
+    fn interval_sum(&mut self, input: &mut Input) -> Result<Value> {
+        let (aggregate, args) = (input.aggregate, self.aggregated_values(input)?);
+        let addend = self.unconverted(INTERVAL_ADDEND, args, Type::ANY)?;
+        let mut total = |function: Arc<AggregateUDF>| {
+            let function = if aggregate.distinct { kernels::of_distinct_intervals(function) } else { function };
+            input.call(function, vec![addend.clone()], false, vec![])
+        };
+        match aggregate.call.function.name() {
+            "sum" => self.kernel(INTERVAL_SUM, vec![total(kernels::sum())?], aggregate.ty),
+            _ => self.kernel(INTERVAL_AVERAGE, vec![total(kernels::sum())?, total(count_udaf())?], aggregate.ty),
+        }
+    }
+
+    fn min_or_max(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, .. } = input.aggregate;
+        let (plain, value) = (self.aggregate_named(call.function.name())?, self.aggregated_value(input, &call.args[0])?);
+        let (function, key) = match value.data_type() {
+            DataType::Float32 | DataType::Float64 => (kernels::float_extreme(plain), None),
+            // The bytes of numerics are in the order of their values.
+            DataType::LargeBinary => (plain, None),
+            _ => match self.key(&value, KeyKind::Order)? {
+                Some(key) => (kernels::extreme_by_key(plain.name() == "max"), Some(key)),
+                None => (plain, None),
+            },
+        };
+        let found = input.emit(function, [value.expr.clone()].into_iter().chain(key).collect(), false, vec![], value.field.clone())?;
+        self.convert(value.with_expr(found), *ty)
+    }
+
+    /// The array of a value over the aggregate's rows, in its order. With DISTINCT, rows with equal keys of that order count once.
+    fn gathered(&mut self, input: &mut Input, value: Value) -> Result<Value> {
+        let (order, distinct) = (self.aggregate_order(input)?, input.aggregate.distinct);
+        if distinct && order.iter().any(|key| key.expr != value.expr) {
+            return input.call(kernels::array_agg_once(), vec![value], false, order);
+        }
+        input.call(self.aggregate_named("array_agg")?, vec![value], distinct, order)
+    }
+
+    fn gathering_aggregate(&mut self, input: &mut Input, each: Option<(&str, Type)>, all: Option<&str>) -> Result<Value> {
+        let mut args = self.aggregated_values(input)?;
+        let value = match each {
+            Some((function, ty)) => self.kernel(function, args, ty)?,
+            None => self.with_blanks(args.remove(0))?,
+        };
+        let array = self.gathered(input, value)?;
+        if let Some(function) = all { self.kernel(function, vec![array], input.aggregate.ty) } else { Ok(array) }
+    }
+
+    /// The registered `string_agg` takes only texts and a constant delimiter.
+    fn string_agg(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, distinct, .. } = input.aggregate;
+        let (value, delimiter) = (self.aggregated_value(input, &call.args[0])?, self.aggregated_value(input, &call.args[1])?);
+        let delimiters =
+            match delimiter.as_literal().and_then(|constant| constant.try_as_str()).map(|text| Value::text(text.unwrap_or_default())) {
+                Some(constant) if !*distinct => {
+                    let order = self.aggregate_order(input)?;
+                    return input.call(self.aggregate_named("string_agg")?, vec![value, constant], false, order);
+                }
+                Some(constant) => constant,
+                None => self.gathered(input, delimiter)?,
+            };
+        let values = self.gathered(input, value)?;
+        self.kernel("quire_joined", vec![values, delimiters], *ty)
+    }
+
+    /// Percentiles and `mode` select among numbers, dates and times without sorting them.
+    fn ordered_set(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, order, .. } = input.aggregate;
+        let (value, mut args) = (self.aggregated_value(input, &order[0].key)?, self.exprs(&call.args)?);
+        let is_selected =
+            value.ty.is_number() || matches!(value.ty.plain(), Type::BOOL | Type::DATE | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ);
+        if is_selected && input.filter.is_none() {
+            args.insert(0, input.call(kernels::array_agg_unordered(), vec![value], false, vec![])?);
+            args.push(Value::boolean(lit(order[0].descending)));
+            return self.kernel(&format!("quire_{}_unsorted", call.function.name()), args, *ty);
+        }
+        let value = self.with_blanks(value)?;
+        args.insert(0, self.gathered(input, value)?);
+        self.kernel(&format!("quire_{}", call.function.name()), args, *ty)
+    }
+
+    /// The hypothetical row may read group keys, so it is compared with the gathered rows afterwards.
+    fn hypothetical(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, order, .. } = input.aggregate;
+        let (mut columns, mut args) = (vec![], vec![]);
+        for (by, direct) in order.iter().zip(&call.args) {
+            let pair = vec![self.aggregated_value(input, &by.key)?, self.expr(direct)?];
+            let keys = self.unify(pair, by.key.ty.plain())?.into_iter().map(|value| {
+                let value = self.widest(value)?;
+                Ok(self.key_value(&value, KeyKind::Order)?.unwrap_or(value))
+            });
+            let mut keys = keys.collect::<Result<Vec<_>>>()?;
+            columns.push((format!("f{}", columns.len() + 1), keys.remove(0)));
+            args.extend(keys.into_iter().chain([by.descending, by.nulls_first].map(|flag| Value::boolean(lit(flag)))));
+        }
+        args.insert(0, input.call(kernels::array_agg_unordered(), vec![self.row(columns, Type::RECORD)?], false, vec![])?);
+        self.kernel(&format!("quire_{}", call.function.name()), args, *ty)
+    }
+}

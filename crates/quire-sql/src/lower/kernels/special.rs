@@ -1,0 +1,131 @@
+//! Kernels that depend on their arguments' representations or constant values. Each gets the function's name, arguments and type.
+
+use std::sync::Arc;
+
+use arrow::array::StringViewArray;
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field};
+use datafusion::common::ScalarValue;
+use datafusion::common::utils::SingleRowListArrayBuilder;
+use datafusion::logical_expr::{Expr, when};
+use quire_binder::tree::Constant;
+use quire_binder::{Result, SqlError, Type, builtins};
+use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, Typed, range_constructor};
+use quire_types::{RangeOver, SqlType};
+
+use super::registry::unregistered;
+use crate::base::errors::datafusion_error;
+use crate::lower::numeric::without_scale;
+use crate::lower::value::pinned;
+use crate::lower::{Lowering, Value};
+use crate::postgres::fixed_rows;
+
+impl Lowering<'_> {
+    /// A value as one of its type without a modifier, in the representation that holds every such value.
+    pub(super) fn plainest(&self, value: Value) -> Result<Value> {
+        let ty = value.ty.base(&self.catalog).plain();
+        self.widest(self.convert(value, ty)?)
+    }
+
+    /// An `extract` that can be infinite, as a Decimal128 in which ±10³⁰ stands for infinity.
+    pub(crate) fn finite_part(&self, value: &Value) -> Result<Option<Value>> {
+        let Expr::ScalarFunction(call) = &value.expr else { return Ok(None) };
+        let is_part = call.name() == "extract" && value.field.metadata().contains_key(FIELD_UNIFORM_SCALE);
+        let Some(typed) = Typed::of(&call.func).filter(|_| is_part) else { return Ok(None) };
+        let args = call.args.iter().zip(typed.arguments()).map(|(arg, field)| Value::new(arg.clone(), Type::ANY, field.clone()));
+        self.kernel(FINITE_PART, args.collect(), value.ty).map(Some)
+    }
+}
+
+fn constant_text(value: &Value) -> Option<&str> {
+    value.as_literal()?.try_as_str()?
+}
+
+/// The argument of `pg_typeof` is computed only for its side effects.
+pub(super) fn type_of(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    let oid = this.constant(&Constant::Integer(args[0].ty.oid.into()), ty)?;
+    if !args[0].expr.is_volatile() {
+        return Ok(oid);
+    }
+    Ok(oid.with_expr(when(args[0].expr.clone().is_null(), oid.expr.clone()).otherwise(oid.expr.clone()).map_err(datafusion_error)?))
+}
+
+/// The result stays a Decimal128 if it surely fits into one. A small precision keeps later arithmetic in 128 bits too.
+pub(super) fn rounding(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let number = if name == "abs" { args.remove(0) } else { without_scale(args.remove(0)) };
+    let digits = match (number.data_type(), args.first().map(Value::as_literal)) {
+        (&DataType::Decimal128(precision, scale), None) if name == "abs" => Some((i64::from(precision), i64::from(scale))),
+        (&DataType::Decimal128(precision, scale), None) => Some((i64::from(precision) - i64::from(scale) + 1, 0)),
+        (&DataType::Decimal128(precision, scale), Some(Some(&ScalarValue::Int32(Some(wanted))))) => {
+            let wanted = i64::from(wanted.max(0));
+            Some((i64::from(precision) - i64::from(scale) + 1 + wanted, wanted))
+        }
+        _ => None,
+    };
+    let Some((precision, scale)) = digits.filter(|(precision, _)| *precision <= i64::from(DECIMAL128_MAX_PRECISION)) else {
+        args.insert(0, this.plainest(number)?);
+        return this.kernel(name, args, ty);
+    };
+    args.insert(0, number);
+    Ok(pinned(name, args, ty, Arc::new(Field::new("", DataType::Decimal128(precision as u8, scale as i8), true))))
+}
+
+/// The kernel chooses the result's representation. It counts in millionths, which are too few for a Julian day.
+pub(super) fn extract(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    const JULIAN: &str = "extract(julian FROM $2::date) + \
+        CASE WHEN isfinite($2) THEN trunc(extract(epoch FROM $2::time) * 1000000) / 86400000000 ELSE 0 END";
+    let is_julian = constant_text(&args[0]).is_some_and(|unit| unit.eq_ignore_ascii_case("julian"));
+    if is_julian && matches!(args[1].data_type(), DataType::Timestamp(..)) {
+        this.template(JULIAN, args, ty)
+    } else {
+        this.unconverted(name, args, ty)
+    }
+}
+
+/// The `regexp_` functions of `citext`. Flags that are given come last, and so can undo the `i`.
+pub(super) fn ignoring_case(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    let rest = match (name, args.len()) {
+        ("regexp_replace", 3) => "$3, 'i'",
+        (_, 2) => "'i'",
+        (_, 3) => "'i' || $3",
+        _ => "$3, 'i' || $4",
+    };
+    this.template(&format!("{name}($1::text, $2::text, {rest})"), args, ty)
+}
+
+pub(super) fn unaccent(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    if constant_text(&args.remove(0)).and_then(|dictionary| dictionary.rsplit('.').next()) != Some(name) {
+        return Err(SqlError::unsupported("unaccent with another dictionary than its own"));
+    }
+    this.kernel(name, args, ty)
+}
+
+/// Old and new elements need one representation.
+pub(super) fn changed_array(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    this.kernel(name, args.into_iter().map(|arg| this.plainest(arg)).collect::<Result<_>>()?, ty)
+}
+
+/// The multirange of an array of ranges.
+pub(super) fn multirange(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let (function, ranges) = (range_constructor(MULTIRANGE_CONSTRUCTORS[2]).ok_or_else(|| unregistered(name))?, args.remove(0));
+    this.value(Typed::udf(Arc::new(function), vec![ranges.field], this.field_of(ty)?).call(vec![ranges.expr]), ty)
+}
+
+/// The kernel takes an element of a user's range type as the range that holds only this element.
+pub(super) fn range_has_element(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let mut element = args.remove(usize::from(!name.starts_with("elem")));
+    if let Some(over @ RangeOver::User { .. }) = args[0].sql_type().range_over() {
+        let range = Type::of(SqlType::Range(over));
+        element = this.kernel("quire_range_of_value", vec![Value::null(range, this.field_of(range)?)?, element], range)?;
+    }
+    args.push(element);
+    this.kernel("quire_range_contains", args, ty)
+}
+
+pub(super) fn keywords(this: &mut Lowering<'_>, name: &str, _: Vec<Value>, ty: Type) -> Result<Value> {
+    let columns: Vec<_> = builtins::functions_named(name)[0].columns.iter().map(|(name, ty)| (name.to_string(), *ty)).collect();
+    let lists = columns.iter().map(|(column, _)| {
+        let texts: StringViewArray = fixed_rows::texts("keywords", column).map(Some).collect();
+        Value::scalar(SingleRowListArrayBuilder::new(Arc::new(texts)).build_list_scalar(), Type::TEXT_ARRAY)
+    });
+    this.zipped(lists.collect(), &columns, ty)
+}

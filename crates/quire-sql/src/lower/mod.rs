@@ -1,0 +1,45 @@
+//! Lowers bound trees to DataFusion's plans and expressions.
+//!
+//! 1. A field's name is unique in its plan: a relation is `name#n`, and a computed field is `label#n`.
+//! 2. Every cast is explicit. DataFusion's analyzer does not run.
+//! 3. One table maps a signature to its kernel: `kernels`.
+//! 4. One function gives a type's equality and sort key: `keys`.
+//! 5. A `numeric` is a Decimal128 only where that gives PostgreSQL's value and scale: `numeric`.
+
+pub(crate) mod definitions;
+pub(crate) mod domain_checks;
+pub(crate) mod environment;
+pub(crate) mod expr;
+pub(crate) mod kernels;
+pub(crate) mod keys;
+pub(crate) mod numeric;
+pub(crate) mod query;
+pub(crate) mod row_expressions;
+pub(crate) mod user_functions;
+pub(crate) mod value;
+
+use std::sync::Arc;
+
+use datafusion::execution::SessionState;
+pub(crate) use quire_binder::Result;
+use quire_functions::functions::home_of;
+use quire_types::Catalog;
+pub(crate) use value::Value;
+
+use crate::transaction::scope::ScopeCell;
+use crate::values::TimeContext;
+
+/// Lowers one query, or expressions over one row.
+pub(crate) struct Lowering<'a> {
+    pub(crate) state: &'a SessionState,
+    pub(crate) cell: &'a ScopeCell,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) home: TimeContext<'a>,
+    context: query::Context,
+}
+
+impl<'a> Lowering<'a> {
+    pub(crate) fn new(state: &'a SessionState, cell: &'a ScopeCell) -> Lowering<'a> {
+        Lowering { state, cell, catalog: cell.catalog(), home: home_of(state.config_options()), context: query::Context::default() }
+    }
+}

@@ -1,0 +1,65 @@
+//! The values of column ids, and the names of fields.
+
+use datafusion::common::Column;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::Expr;
+use quire_binder::tree::{self, Id};
+use quire_walk::Walk;
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::lower::{Lowering, Result, Value};
+
+impl Lowering<'_> {
+    /// Gives a column its value, for the current query and its subqueries.
+    pub(crate) fn define(&mut self, id: Id, value: Value) {
+        self.context.values.insert(id, (self.context.depth, value));
+    }
+
+    /// A column's value. Within a subquery, that of an outer column reads outer references.
+    pub(crate) fn column(&self, id: Id) -> Result<Value> {
+        let (depth, value) = self.context.values.get(&id).ok_or_else(|| SqlError::internal(format!("column {} is not defined", id.0)))?;
+        match *depth < self.context.depth {
+            true => Ok(value.with_expr(self.with_outer_references(value.expr.clone(), &|_| true)?)),
+            false => Ok(value.clone()),
+        }
+    }
+
+    /// A bound expression that stands for a lowered value.
+    pub(crate) fn temporary(&mut self, value: Value) -> tree::Expr {
+        let (id, ty) = (self.temporary_id(), value.ty);
+        self.define(id, value);
+        tree::Expr::column(id, ty)
+    }
+
+    /// These ids lie far above the binder's.
+    pub(super) fn temporary_id(&mut self) -> Id {
+        self.context.last_number += 1;
+        Id(u32::MAX / 2 + self.context.last_number)
+    }
+
+    /// A name that nothing else in the plan has.
+    pub(super) fn unique_name(&mut self, label: &str) -> String {
+        self.context.last_number += 1;
+        format!("{label}#{}", self.context.last_number)
+    }
+
+    /// Reads the field that holds a value.
+    pub(super) fn reference(&mut self, column: Column, held: &Value) -> Value {
+        self.context.fields.insert(column.clone(), held.field.clone());
+        held.with_expr(Expr::Column(column))
+    }
+
+    /// An expression as a subquery has to write it.
+    pub(super) fn with_outer_references(&self, expr: Expr, is_outer: &dyn Fn(&Column) -> bool) -> Result<Expr> {
+        let changed = expr.transform_up(|expr| match expr {
+            Expr::Column(column) if is_outer(&column) => match self.context.fields.get(&column) {
+                // An outer join may have made the column nullable.
+                Some(field) => Ok(Transformed::yes(Expr::OuterReferenceColumn(field.as_ref().clone().with_nullable(true).into(), column))),
+                None => datafusion::common::internal_err!("the outer column {column} has no field"),
+            },
+            other => Ok(Transformed::no(other)),
+        });
+        Ok(changed.map_err(datafusion_error)?.data)
+    }
+}

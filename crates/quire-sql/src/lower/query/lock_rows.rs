@@ -1,0 +1,115 @@
+//! The plan node that locks rows.
+
+use std::cmp::Ordering;
+use std::collections::HashSet;
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::{DFSchemaRef, Result, internal_err};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
+use quire_binder::tree::LockWait;
+
+use crate::transaction::row_handles::RowLocker;
+
+/// Whether a node locks rows.
+pub(crate) fn locks_rows(plan: &LogicalPlan) -> bool {
+    LockRows::of(plan).is_some()
+}
+
+/// One locked relation of a query.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct LockTarget {
+    /// The name of the column with its row handles.
+    pub(crate) column: String,
+    pub(crate) locker: RowLocker,
+}
+
+/// Locks the rows of its input in their order, and gives those that it has locked.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct LockRows {
+    pub(crate) input: LogicalPlan,
+    /// Those with SKIP LOCKED come first, so that no row is waited for and then skipped.
+    pub(crate) targets: Vec<LockTarget>,
+    /// Where LIMIT and OFFSET are computed at run time: the names of the columns that have them in every row.
+    pub(crate) counts: Vec<String>,
+    /// Where they are constants: their sum.
+    pub(crate) enough: Option<usize>,
+    /// Where `input` gives only the first so many rows: that number, and the optimized plan of all rows.
+    pub(crate) uncut: Option<(usize, LogicalPlan)>,
+}
+
+impl LockRows {
+    pub(crate) fn new(input: LogicalPlan, mut targets: Vec<LockTarget>, counts: Vec<String>) -> LockRows {
+        targets.sort_by_key(|target| target.locker.lock.wait != LockWait::SkipLocked);
+        LockRows { input, targets, counts, enough: None, uncut: None }
+    }
+
+    pub(crate) fn of(plan: &LogicalPlan) -> Option<&LockRows> {
+        let LogicalPlan::Extension(extension) = plan else { return None };
+        extension.node.as_any().downcast_ref()
+    }
+
+    pub(crate) fn into_plan(self) -> LogicalPlan {
+        LogicalPlan::Extension(Extension { node: Arc::new(self) })
+    }
+
+    /// Whether it may give fewer rows than it reads.
+    pub(crate) fn skips(&self) -> bool {
+        self.targets.iter().any(|target| target.locker.lock.wait == LockWait::SkipLocked)
+    }
+
+    /// The place of a column of handles or counts.
+    pub(crate) fn place_of(&self, column: &str) -> Option<usize> {
+        self.input.schema().index_of_column_by_name(None, column)
+    }
+}
+
+impl PartialOrd for LockRows {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        self.input.partial_cmp(&other.input).filter(|order| *order != Ordering::Equal || self == other)
+    }
+}
+
+impl UserDefinedLogicalNodeCore for LockRows {
+    fn name(&self) -> &str {
+        "LockRows"
+    }
+
+    fn inputs(&self) -> Vec<&LogicalPlan> {
+        vec![&self.input]
+    }
+
+    fn schema(&self) -> &DFSchemaRef {
+        self.input.schema()
+    }
+
+    fn expressions(&self) -> Vec<Expr> {
+        vec![]
+    }
+
+    /// As in PostgreSQL, a condition on a locking subquery chooses the rows to lock, unless the subquery has a limit.
+    fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
+        HashSet::new()
+    }
+
+    fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LockRows")
+    }
+
+    fn with_exprs_and_inputs(&self, _: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> Result<Self> {
+        let Some(input) = inputs.pop() else { return internal_err!("LockRows has one input") };
+        Ok(LockRows { input, ..self.clone() })
+    }
+
+    fn necessary_children_exprs(&self, read: &[usize]) -> Option<Vec<Vec<usize>>> {
+        let own = self.targets.iter().map(|target| &target.column).chain(&self.counts).filter_map(|column| self.place_of(column));
+        let mut needed: Vec<usize> = read.iter().copied().chain(own).collect();
+        needed.sort_unstable();
+        needed.dedup();
+        Some(vec![needed])
+    }
+
+    fn supports_limit_pushdown(&self) -> bool {
+        !self.skips()
+    }
+}

@@ -1,0 +1,73 @@
+//! Finds the relations and columns that a query reads, before its tables are opened.
+
+use std::collections::HashSet;
+
+use quire_binder::tree::walk::NodeMut;
+use quire_binder::tree::{Body, ExprKind, HiddenColumn, Id, Query, Source, SubqueryKind, Table};
+
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// Columns and WITH queries.
+    pub(crate) read: HashSet<Id>,
+    /// Tables (without their expressions), sequences, catalogs and ephemeral rows, by relation.
+    pub(crate) stored: Vec<(Id, Source)>,
+}
+
+impl Survey {
+    /// Also removes what the queries of EXISTS compute in vain.
+    pub(crate) fn of(query: &mut Query) -> Survey {
+        let (mut survey, mut rows) = (Survey::default(), Vec::<(Id, Vec<Id>)>::new());
+        query.walk_mut(&mut |node| {
+            match node {
+                NodeMut::Expr(expr) => survey.note_expr(&mut expr.kind),
+                NodeMut::Relation(relation) => {
+                    rows.push((HiddenColumn::WholeRow.id(relation.id), relation.columns.iter().map(|column| column.id).collect()));
+                    survey.note_source(relation.id, &relation.source);
+                }
+                NodeMut::Aggregate(_) | NodeMut::Query(_) => {}
+            }
+            true
+        });
+        for (row, columns) in rows {
+            if survey.read.contains(&row) {
+                survey.read.extend(columns);
+            }
+        }
+        survey
+    }
+
+    fn note_expr(&mut self, expr: &mut ExprKind) {
+        match expr {
+            ExprKind::Column(id) => self.read.extend([*id]),
+
+            ExprKind::Subquery(query, SubqueryKind::Exists) => drop_targets(query),
+            _ => {}
+        }
+    }
+
+    fn note_source(&mut self, relation: Id, source: &Source) {
+        match source {
+            Source::Table(table) => {
+                if table.sample.as_ref().is_some_and(|sample| sample.seed.is_some()) {
+                    self.read.insert(HiddenColumn::WholeRow.id(relation));
+                }
+                self.stored.push((relation, Source::Table(Table { def: table.def.clone(), policy: None, sample: None, ..*table })));
+            }
+            Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) => self.stored.push((relation, source.clone())),
+            Source::Cte(id) => self.read.extend([*id]),
+            Source::View(..) | Source::Subquery(_) | Source::Functions { .. } => {}
+        }
+    }
+}
+
+/// Drops the targets, DISTINCT and ORDER BY where they do not decide whether the query has a row. PostgreSQL does the same.
+fn drop_targets(query: &mut Query) {
+    let Body::Select(select) = &mut query.body else { return };
+    if query.offset.is_none()
+        && query.locks.is_empty()
+        && !query.with_ties
+        && select.targets.iter().all(|target| target.set_call().is_none())
+    {
+        (select.targets, select.distinct, query.columns, query.order) = Default::default();
+    }
+}

@@ -1,0 +1,168 @@
+//! A lowered expression with its SQL type and its Arrow field.
+//!
+//! Most types have one representation, which [`Lowering::field_of`] gives. A `numeric` may also be a Decimal128, and a composite value a
+//! struct; so may the elements of their arrays. A `record` is a struct. A `char(n)` has no trailing blanks; a `bpchar` without a length
+//! keeps them.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, cast};
+use quire_binder::{Result, SqlError, Type};
+use quire_functions::functions::{BPCHAR, Typed, registered};
+use quire_optimizer::USER_FUNCTION;
+use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
+use quire_walk::Walk;
+
+use crate::base::errors::datafusion_error;
+use crate::lower::Lowering;
+
+/// DataFusion drops metadata, so lowering never asks it for a type.
+#[derive(Clone, Debug)]
+pub(crate) struct Value {
+    pub(crate) expr: Expr,
+    pub(crate) ty: Type,
+    /// The exact Arrow type, with the SQL type's metadata. Its name and nullability mean nothing.
+    pub(crate) field: FieldRef,
+}
+
+impl Value {
+    pub(crate) fn new(expr: Expr, ty: Type, field: FieldRef) -> Value {
+        Value { expr, ty, field }
+    }
+
+    /// A value whose Arrow type implies its SQL type.
+    pub(crate) fn plain(expr: Expr, ty: Type, data_type: DataType) -> Value {
+        Value { expr, ty, field: plain_field(data_type) }
+    }
+
+    pub(crate) fn boolean(expr: Expr) -> Value {
+        Value::plain(expr, Type::BOOL, DataType::Boolean)
+    }
+
+    /// A constant whose Arrow type implies its SQL type.
+    pub(crate) fn scalar(value: ScalarValue, ty: Type) -> Value {
+        let data_type = value.data_type();
+        Value::plain(Expr::Literal(value, None), ty, data_type)
+    }
+
+    pub(crate) fn text(text: impl Into<String>) -> Value {
+        Value::scalar(ScalarValue::Utf8View(Some(text.into())), Type::TEXT)
+    }
+
+    pub(crate) fn int4(number: i32) -> Value {
+        Value::scalar(number.into(), Type::INT4)
+    }
+
+    pub(crate) fn null(ty: Type, field: FieldRef) -> Result<Value> {
+        let null = ScalarValue::try_from(field.data_type()).map_err(datafusion_error)?;
+        Ok(Value { expr: Expr::Literal(null, None), ty, field })
+    }
+
+    /// Another expression of the same type and representation.
+    pub(crate) fn with_expr(&self, expr: Expr) -> Value {
+        Value { expr, ty: self.ty, field: self.field.clone() }
+    }
+
+    pub(crate) fn data_type(&self) -> &DataType {
+        self.field.data_type()
+    }
+
+    /// The type that the representation stands for.
+    pub(crate) fn sql_type(&self) -> SqlType {
+        sql_type_of(&self.field)
+    }
+
+    pub(crate) fn as_literal(&self) -> Option<&ScalarValue> {
+        self.expr.as_literal()
+    }
+
+    /// Whether the value is the constant NULL.
+    pub(crate) fn is_null(&self) -> bool {
+        self.as_literal().is_some_and(ScalarValue::is_null)
+    }
+
+    /// Whether the value is a table's column, unchanged.
+    pub(crate) fn is_stored(&self) -> bool {
+        matches!(self.expr, Expr::Column(_)) && self.field.metadata().contains_key(FIELD_COLUMN_ID)
+    }
+}
+
+pub(super) fn sql_type_of(field: &Field) -> SqlType {
+    SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text)
+}
+
+/// Whether a second evaluation gives the same result, and runs no query or function of a user.
+pub(super) fn is_repeatable(expr: &Expr) -> bool {
+    let is_costly = |part: &Expr| match part {
+        Expr::ScalarFunction(call) => part.is_volatile_node() || call.name().starts_with(USER_FUNCTION),
+        _ => matches!(part, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_)),
+    };
+    expr.exists(|part| Ok(is_costly(part))).is_ok_and(|found| !found)
+}
+
+/// Whether the optimizer replaces an expression by its value.
+pub(super) fn is_constant(expr: &Expr) -> bool {
+    matches!(expr, Expr::Literal(..)) || !expr.any_column_refs() && !expr.contains_outer() && is_repeatable(expr)
+}
+
+/// Calls one of quire-functions' own functions, with the fields of the arguments and of the result pinned.
+pub(super) fn pinned(name: &str, args: Vec<Value>, ty: Type, field: FieldRef) -> Value {
+    let (exprs, fields) = args.into_iter().map(|arg| (arg.expr, arg.field)).unzip();
+    Value { expr: Typed::udf(registered(name), fields, field.clone()).call(exprs), ty, field }
+}
+
+/// The arguments of a value that is a [`pinned`] call of this function, and the field of the first one.
+pub(super) fn arguments_of<'v>(name: &str, value: &'v Value) -> Option<(&'v [Expr], &'v FieldRef)> {
+    match &value.expr {
+        Expr::ScalarFunction(call) if call.name() == name => Some((&call.args, Typed::of(&call.func)?.arguments().first()?)),
+        _ => None,
+    }
+}
+
+/// A field without metadata.
+pub(super) fn plain_field(data_type: DataType) -> FieldRef {
+    Arc::new(Field::new("", data_type, true))
+}
+
+/// Arrow's cast, for a conversion that cannot fail.
+pub(super) fn widened(value: Value, to: DataType) -> Value {
+    let expr = match value.as_literal().map(|literal| literal.cast_to(&to)) {
+        Some(Ok(literal)) => Expr::Literal(literal, None),
+        _ if *value.data_type() == to => value.expr,
+        _ => cast(value.expr, to.clone()),
+    };
+    Value::plain(expr, value.ty, to)
+}
+
+impl Lowering<'_> {
+    /// The representation that holds every value of a type, and that tables store. That of a `record` holds only NULL.
+    pub(crate) fn field_of(&self, ty: Type) -> Result<FieldRef> {
+        let element = self.innermost(ty);
+        if element.is(Type::RECORD) {
+            let row = DataType::Struct(vec![Field::new("f1", DataType::Utf8View, true)].into());
+            return Ok(Arc::new(Field::new("", if ty.is(Type::RECORD) { row } else { DataType::new_list(row, true) }, true)));
+        }
+        let sql = ty.sql_type(&self.catalog).ok_or_else(|| SqlError::unsupported(format!("the type {}", ty.name(&self.catalog))))?;
+        let mut field = sql.computed_field("");
+        let catalog_type = match ty {
+            Type::INT2VECTOR => Some("int2vector"),
+            Type::OIDVECTOR => Some("oidvector"),
+            _ => (element == Type::BPCHAR).then_some(BPCHAR),
+        };
+        field.metadata_mut().extend(catalog_type.map(|name| (FIELD_CATALOG_TYPE.to_string(), name.to_string())));
+        Ok(Arc::new(field))
+    }
+
+    /// An expression in the representation of [`Lowering::field_of`].
+    pub(crate) fn value(&self, expr: Expr, ty: Type) -> Result<Value> {
+        Ok(Value { expr, ty, field: self.field_of(ty)? })
+    }
+
+    /// The base type of a scalar, or of an array's elements.
+    pub(super) fn innermost(&self, ty: Type) -> Type {
+        let base = ty.base(&self.catalog);
+        base.element(&self.catalog).map_or(base, |element| element.base(&self.catalog))
+    }
+}

@@ -1,0 +1,133 @@
+//! Binds the statement under way, checks its privileges and takes its table locks.
+
+use datafusion::sql::sqlparser::ast;
+use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Body, Column, Expr, ExprKind, Query, Select, Statement};
+use quire_binder::{Binder, Columns, Dependency, Findings, Options, Privilege};
+use quire_types::{Rights, RightsTarget};
+
+use crate::SqlError;
+use crate::planner::parameters::{Parameters, Sender};
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+/// A statement that is ready to run: definitions are expanded, and constants have replaced the parameters.
+pub(crate) struct Bound {
+    pub(crate) statement: Statement,
+    pub(crate) findings: Findings,
+}
+
+impl Bound {
+    pub(crate) fn into_query(self) -> Result<Query, SqlError> {
+        match self.statement {
+            Statement::Query(query) => Ok(*query),
+            Statement::Change(change) => Err(SqlError::syntax(format!("syntax error at or near \"{}\"", change.command()))),
+        }
+    }
+}
+
+/// Binds a syntax tree with the given binder.
+pub(crate) type Bind<'a> = &'a mut dyn FnMut(&mut Binder<'_>) -> Result<Statement, SqlError>;
+
+/// `SELECT values`
+pub(crate) fn select_values(binder: &mut Binder<'_>, targets: Vec<Expr>) -> Statement {
+    let columns = targets.iter().map(|value| Column { id: binder.new_id(), name: "?column?".into(), ty: value.ty, origin: None }).collect();
+    Statement::Query(Box::new(Query::new(Body::Select(Box::new(Select { targets, ..Select::default() })), columns)))
+}
+
+/// Whether an expression anywhere in a statement passes the test.
+pub(crate) fn has_expression(statement: &Statement, test: &dyn Fn(&Expr) -> bool) -> bool {
+    let mut found = false;
+    statement.walk(&mut |node| {
+        found = found || matches!(node, Node::Expr(expr) if test(expr));
+        !found
+    });
+    found
+}
+
+/// Whether a statement calls a function whose name passes the test.
+pub(crate) fn has_call(statement: &Statement, test: fn(&str) -> bool) -> bool {
+    has_expression(statement, &|expr| matches!(&expr.kind, ExprKind::Call(call) if test(call.function.name())))
+}
+
+impl Parameters {
+    /// Binds the statement that these parameters belong to.
+    pub(crate) fn bind_statement(&self, binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
+        match &self.sender {
+            Sender::Function(function) => binder.body_statement(function, statement),
+            _ => binder.statement(statement),
+        }
+    }
+}
+
+impl StatementContext {
+    /// Binds a query or a change, with the parameters of the statement under way.
+    pub(crate) fn bind(&self, statement: &ast::Statement) -> Result<Bound, SqlError> {
+        self.bind_with(&self.parameters, &mut |binder| self.parameters.bind_statement(binder, statement))
+    }
+
+    /// Binds the query within the statement under way.
+    pub(crate) fn bind_query(&self, query: &ast::Query) -> Result<Bound, SqlError> {
+        self.bind(&ast::Statement::Query(Box::new(query.clone())))
+    }
+
+    pub(crate) fn bind_with(&self, parameters: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
+        let (statement, findings) = self.try_binding(parameters, bind);
+        Ok(Bound { statement: statement?, findings })
+    }
+
+    /// After an error, the findings say how far the binder came.
+    fn try_binding(&self, parameters: &Parameters, bind: Bind<'_>) -> (Result<Statement, SqlError>, Findings) {
+        let env = parameters.environment(&self.cell);
+        let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
+        let statement = bind(&mut binder).and_then(|mut statement| parameters.substitute(&mut statement, &env).map(|()| statement));
+        (statement, binder.finish())
+    }
+
+    /// Binds a statement under the newest rights and policies, and admits it. Also says whether the statement locks rows.
+    pub(crate) async fn bind_and_admit(
+        &self,
+        statement: &ast::Statement,
+        transaction: &mut Transaction,
+    ) -> Result<(Bound, bool), SqlError> {
+        self.fetch_rights(transaction).await?;
+        let (statement, findings) = self.try_binding(&self.parameters, &mut |binder| self.parameters.bind_statement(binder, statement));
+        if statement.is_err() {
+            Box::pin(self.wait_for_definitions(&findings)).await?;
+        }
+        let bound = Bound { statement: statement?, findings };
+        let locks_rows = self.admit(&bound, transaction).await?;
+        Ok((bound, locks_rows))
+    }
+
+    /// Another transaction may be adding the column that a statement misses. PostgreSQL waits for the table before it looks, and here
+    /// the table's lock restarts the statement.
+    async fn wait_for_definitions(&self, findings: &Findings) -> Result<(), SqlError> {
+        let to_read = |dependency: &Dependency| match dependency {
+            Dependency::Relation(id) => {
+                Some(Privilege { columns: Columns::Any, ..Privilege::whole(RightsTarget::Relation(*id), Rights::SELECT) })
+            }
+            _ => None,
+        };
+        let privileges: Vec<Privilege> = findings.dependencies.iter().filter_map(to_read).collect();
+        if self.allows(&privileges).is_ok() { self.lock_used_tables(&privileges).await } else { Ok(()) }
+    }
+
+    /// Checks a statement's privileges, gives it its permits and takes its table locks. Says whether the statement locks rows.
+    pub(crate) async fn admit(&self, bound: &Bound, transaction: &mut Transaction) -> Result<bool, SqlError> {
+        self.authorize_bound(&bound.findings, transaction)?;
+        self.lock_for(&bound.findings, transaction).await
+    }
+
+    /// Like `admit`, for a query within a statement that has permits already.
+    pub(crate) async fn admit_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
+        self.authorize_also(findings, transaction)?;
+        self.lock_for(findings, transaction).await
+    }
+
+    async fn lock_for(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
+        let locks_rows = self.begin_locking(findings, transaction).await?;
+        self.lock_used_tables(&findings.privileges).await?;
+        Ok(locks_rows)
+    }
+}

@@ -1,0 +1,59 @@
+//! Tells a [`LockRows`] node with SKIP LOCKED how many rows the limit above it takes.
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::logical_plan::{FetchType, SkipType, Sort};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use quire_optimizer::{contains_node, is_guard};
+use quire_walk::{PlanWalk, Walk};
+
+use crate::lower::query::correlation::plan_varies;
+use crate::lower::query::lock_rows::LockRows;
+
+/// With SKIP LOCKED and a limit, the sort keeps so many rows more than the limit. The query runs again without a limit if others hold more.
+const SPARE_ROWS: usize = 256;
+
+/// An optimized plan in which each node with SKIP LOCKED knows the limit above it. For the other nodes the optimizer has moved the limit
+/// below them.
+pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !contains_node(&plan, |node| Ok(LockRows::of(node).is_some_and(LockRows::skips)))? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_throughout(|node| {
+        let LogicalPlan::Limit(limit) = &node else { return Ok(Transformed::no(node)) };
+        match (limit.get_skip_type()?, limit.get_fetch_type()?) {
+            (SkipType::Literal(skip), FetchType::Literal(Some(fetch))) => {
+                node.map_children(|input| told(input, skip.saturating_add(fetch)))
+            }
+            _ => Ok(Transformed::no(node)),
+        }
+    })?;
+    Ok(changed.data)
+}
+
+/// Whether a node gives each row of its input once, in their order.
+fn gives_every_row(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) || is_guard(plan)
+}
+
+/// The plan of which only so many rows are read.
+fn told(plan: LogicalPlan, enough: usize) -> Result<Transformed<LogicalPlan>> {
+    let Some(node) = LockRows::of(&plan).filter(|node| node.skips() && node.enough.is_none()) else {
+        return if gives_every_row(&plan) { plan.map_children(|input| told(input, enough)) } else { Ok(Transformed::no(plan)) };
+    };
+    let mut node = LockRows { enough: Some(enough), ..node.clone() };
+    if !plan_varies(&node.input)? {
+        let rows = enough.saturating_add(SPARE_ROWS);
+        let cut = first_rows(node.input.clone(), rows)?;
+        node.uncut = Some((rows, std::mem::replace(&mut node.input, cut)));
+    }
+    Ok(Transformed::yes(node.into_plan()))
+}
+
+fn first_rows(plan: LogicalPlan, rows: usize) -> Result<LogicalPlan> {
+    match plan {
+        LogicalPlan::Sort(sort) => Ok(LogicalPlan::Sort(Sort { fetch: Some(sort.fetch.map_or(rows, |own| own.min(rows))), ..sort })),
+        plan if gives_every_row(&plan) => plan.map_children(|input| first_rows(input, rows).map(Transformed::yes)).map(|plan| plan.data),
+        plan => LogicalPlanBuilder::from(plan).limit(0, Some(rows))?.build(),
+    }
+}

@@ -1,0 +1,103 @@
+//! Opens the tables, sequences, catalogs and ephemeral rows that a query reads, so that lowering never waits.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
+use datafusion::execution::SessionState;
+use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
+use quire_types::{Catalog, ROW_ID_FIELD, TableDef};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::lower::query::OpenRelation;
+use crate::lower::query::survey::Survey;
+use crate::planner::sequence_relation;
+use crate::table::page_reader::PageColumns;
+use crate::table::partition_pruning::Placed;
+use crate::table::permits::Purpose;
+use crate::transaction::row_handles::RowLocker;
+use crate::transaction::scope::ScopeCell;
+
+type Providers = Vec<Arc<dyn TableProvider>>;
+
+/// Why a query needs the ids of a table's rows.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum RowIds {
+    Unneeded,
+    /// For system columns or locks.
+    Read,
+    /// The statement changes the rows.
+    Changed,
+}
+
+/// Relations with the same source share their providers.
+pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &Survey) -> Result<HashMap<Id, OpenRelation>, SqlError> {
+    let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds), Providers>::new());
+    for (id, source) in &survey.stored {
+        let lock = if let Source::Table(table) = source { table.lock } else { None };
+        let reads = |column: HiddenColumn| survey.read.contains(&column.id(*id));
+        let row_ids = match reads(HiddenColumn::RowId) {
+            true => RowIds::Changed,
+            false if lock.is_some() || reads(HiddenColumn::Ctid) || reads(HiddenColumn::Xmin) => RowIds::Read,
+            false => RowIds::Unneeded,
+        };
+        let providers = match opened.get(&(source, row_ids)) {
+            Some(providers) => providers.clone(),
+            None => providers_of(state, cell, source, row_ids).await?,
+        };
+        opened.insert((source, row_ids), providers.clone());
+        relations.insert(*id, OpenRelation { providers, locker: lock.map(|lock| RowLocker::new(lock, cell)) });
+    }
+    Ok(relations)
+}
+
+async fn providers_of(state: &SessionState, cell: &ScopeCell, source: &Source, row_ids: RowIds) -> Result<Providers, SqlError> {
+    let provider = match source {
+        Source::Table(table) => return with_descendants(cell, table, row_ids).await,
+        Source::Sequence(sequence) => Some(sequence_relation::as_relation(cell, sequence).map_err(datafusion_error)?),
+        Source::System(schema, name) => {
+            let schema = state.schema_for_ref(TableReference::partial(*schema, *name)).map_err(datafusion_error)?;
+            schema.table(name).await.map_err(datafusion_error)?
+        }
+        Source::Ephemeral(number) => cell.ephemeral.get(*number),
+        _ => None,
+    };
+    Ok(vec![provider.ok_or_else(|| SqlError::internal("a relation of the query is gone"))?])
+}
+
+async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds) -> Result<Providers, SqlError> {
+    let (catalog, def) = (cell.catalog(), &table.def.0);
+    let purpose = match table.purpose {
+        tree::Purpose::Select => Purpose::Select,
+        tree::Purpose::Find => Purpose::Find,
+        tree::Purpose::Constraint => Purpose::Constraint,
+    };
+    // Only the rows to change are found in the scope's newer view.
+    let keeps_snapshot = purpose == Purpose::Find && row_ids != RowIds::Changed && cell.with(|scope| scope.target_view.is_some());
+    let mut providers: Providers = vec![];
+    for part in if table.only || def.stands_alone() { vec![def.clone()] } else { catalog.with_rows(def) } {
+        let rows =
+            if keeps_snapshot { cell.table_as(part.as_ref().clone()).await.map(Some) } else { cell.new_table(part.id, purpose).await };
+        let rows = rows.map_err(datafusion_error)?.ok_or_else(|| SqlError::internal(format!("table \"{}\" is gone", part.name)))?;
+        let rows = rows.placed(placed(&part, def, &catalog, cell.source())?);
+        providers.push(Arc::new(if row_ids == RowIds::Unneeded { rows } else { rows.with_row_ids(ROW_ID_FIELD) }));
+    }
+    Ok(providers)
+}
+
+/// Where a table stands among the partitions of each table above it, up to the one that is read.
+fn placed(table: &Arc<TableDef>, read: &Arc<TableDef>, catalog: &Catalog, source: &PageColumns) -> Result<Vec<Placed>, SqlError> {
+    let (mut found, mut child) = (vec![], table.clone());
+    while child.id != read.id && child.is_partition() {
+        let Some(parent) = catalog.parents(&child).next().cloned() else { break };
+        let partitions = source.partitions.of(&parent, catalog)?;
+        let names = |id| Some(table.columns[table.column_index(&parent.column(id)?.name)?].name.clone());
+        if let Some(key) = partitions.columns().and_then(|columns| columns.into_iter().map(names).collect()) {
+            found.push(Placed { partitions, child: child.id, key });
+        }
+        child = parent;
+    }
+    Ok(found)
+}

@@ -1,0 +1,170 @@
+//! The parameters of a statement: their types and names for the binder, and their values as constants of the bound tree.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::datatypes::{DataType, Field};
+use quire_binder::tree::walk::replacing;
+use quire_binder::tree::{CastContext, Constant, Expr, ExprKind, Position, Statement, Step};
+use quire_binder::{Binder, Environment, FunctionArguments, Options, Type, VariableConflict, Variables};
+use quire_types::{FunctionDef, SqlType};
+
+use crate::SqlError;
+use crate::base::constants;
+use crate::base::result::ParamValue;
+use crate::lower::environment::{LiteralContext, SessionEnvironment};
+use crate::transaction::scope::ScopeCell;
+
+/// What a statement gets from outside its text.
+#[derive(Default)]
+pub(crate) struct Parameters {
+    pub(crate) types: Vec<Type>,
+    /// Empty if the statement is only described. A row may be a struct.
+    pub(crate) values: Vec<ParamValue>,
+    pub(crate) sender: Sender,
+    /// Fields of PL/pgSQL records that do not exist, with the error for a statement that reads them.
+    pub(crate) missing: Vec<(usize, SqlError)>,
+    /// `SELECT … INTO … FOR UPDATE` locks only the rows that it reads: the first, or two with STRICT.
+    pub(crate) locked_rows_max: Option<usize>,
+}
+
+/// Where a statement comes from.
+#[derive(Clone, Default)]
+pub(crate) enum Sender {
+    /// A client, or PL/pgSQL's EXECUTE. Parameters have only numbers.
+    #[default]
+    Client,
+    /// The literals of a named prepared statement mean what they meant when it was prepared.
+    Prepared(LiteralContext),
+    /// The body of a SQL function.
+    Function(Arc<FunctionDef>),
+    /// The body of a PL/pgSQL function, with the dotted name of each parameter.
+    Procedural(Arc<[Vec<String>]>, VariableConflict),
+}
+
+impl Parameters {
+    pub(crate) fn new(types: Vec<Type>, values: Vec<ParamValue>, sender: Sender) -> Parameters {
+        Parameters { types, values, sender, ..Parameters::default() }
+    }
+
+    pub(crate) fn environment<'a>(&self, cell: &'a ScopeCell) -> SessionEnvironment<'a> {
+        match &self.sender {
+            Sender::Prepared(literals) => SessionEnvironment::new(cell).with_literals(literals.clone()),
+            _ => SessionEnvironment::new(cell),
+        }
+    }
+
+    /// A binder that knows these parameters.
+    pub(crate) fn binder<'a>(&'a self, env: &'a dyn Environment, options: Options<'a>) -> Binder<'a> {
+        let has_records = self.types.iter().any(|ty| is_anonymous(*ty));
+        let has_names = matches!(self.sender, Sender::Function(_) | Sender::Procedural(..));
+        let variables = (has_names || has_records).then_some(self as &dyn Variables);
+        Binder::new(env, Options { variables, ..options }, self.types.clone())
+    }
+
+    /// Puts constants in the places of the parameters.
+    pub(crate) fn substitute(&self, statement: &mut Statement, env: &SessionEnvironment<'_>) -> Result<(), SqlError> {
+        let (mut known, mut failure) = (vec![None; self.values.len()], None);
+        if !self.values.is_empty() {
+            statement.walk_mut(&mut replacing(|expr| {
+                let value = match &expr.kind {
+                    ExprKind::Parameter(n) => {
+                        known.get_mut(*n)?.get_or_insert_with(|| constant(&self.values[*n], expr.ty, env).map_err(Box::new)).clone()
+                    }
+                    ExprKind::Part(row, Step::Field(place, _)) if let ExprKind::Parameter(n) = row.kind => {
+                        let row = self.values.get(n)?.as_struct_opt().filter(|row| row.is_valid(0))?;
+                        constant(row.columns().get(*place)?, expr.ty, env).map_err(Box::new)
+                    }
+                    _ => return None,
+                };
+                value.map_err(|error| failure = Some(*error)).ok().map(|value| value.at(expr.at))
+            }));
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// The place of the parameter that a dotted name begins with, and how many parts of the name that takes.
+    fn place_of(&self, name: &[String]) -> Option<(usize, usize)> {
+        match (&self.sender, name) {
+            (Sender::Procedural(names, _), _) => {
+                let prefixes = names.iter().enumerate().filter(|(_, known)| name.starts_with(known));
+                prefixes.map(|(place, known)| (place, known.len())).max_by_key(|(_, parts)| *parts)
+            }
+            (_, [number]) if let Some(digits) = number.strip_prefix('$') => Some((digits.parse::<usize>().ok()?.checked_sub(1)?, 1)),
+            (Sender::Function(function), _) => FunctionArguments(function).place_of(name),
+            _ => None,
+        }
+    }
+}
+
+impl Variables for Parameters {
+    fn find(&self, binder: &mut Binder<'_>, name: &[String], at: Position) -> Result<Option<Expr>, SqlError> {
+        let Some((place, parts)) = self.place_of(name).filter(|(place, _)| self.types.get(*place).is_some_and(|ty| *ty != Type::UNKNOWN))
+        else {
+            return match (&self.sender, name) {
+                (Sender::Procedural(..), [number]) if number.starts_with('$') => {
+                    Err(at.error("42P02", format!("there is no parameter {number}")))
+                }
+                _ => Ok(None),
+            };
+        };
+        if let Some((_, error)) = self.missing.iter().find(|(missing, _)| *missing == place) {
+            return Err(error.clone());
+        }
+        let ty = self.values.get(place).map_or(self.types[place], |value| with_fields(binder, self.types[place], value.data_type()));
+        binder.variable(Expr::new(ExprKind::Parameter(place), ty).at(at), &name[parts..])
+    }
+
+    fn conflict(&self) -> VariableConflict {
+        if let Sender::Procedural(_, conflict) = self.sender { conflict } else { VariableConflict::UseColumn }
+    }
+}
+
+/// Whether a type is that of anonymous rows, or of their arrays.
+pub(crate) fn is_anonymous(ty: Type) -> bool {
+    matches!(ty.plain(), Type::RECORD | Type::RECORD_ARRAY)
+}
+
+fn type_of(field: &Field) -> Type {
+    Type::of(SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text))
+}
+
+/// Tells the binder the fields of an anonymous row, which only its value knows.
+#[recursive::recursive]
+fn with_fields(binder: &mut Binder<'_>, ty: Type, value: &DataType) -> Type {
+    match (ty, value) {
+        (Type::RECORD, DataType::Struct(fields)) => {
+            let fields =
+                fields.iter().map(|field| (field.name().clone(), with_fields(binder, type_of(field), field.data_type()))).collect();
+            binder.record_type(fields)
+        }
+        (Type::RECORD_ARRAY, DataType::List(item)) => ty.with_modifier(with_fields(binder, Type::RECORD, item.data_type()).modifier),
+        _ => ty,
+    }
+}
+
+/// The one value of an array as an expression of a type.
+#[recursive::recursive]
+fn constant(value: &ArrayRef, ty: Type, env: &SessionEnvironment<'_>) -> Result<Expr, SqlError> {
+    let (catalog, held) = (&env.catalog, ty.sql_type(&env.catalog).unwrap_or(SqlType::Text));
+    let is_name = ty == Type::REGCONFIG || matches!(held.element().unwrap_or(held), SqlType::Reg(_)) && value.data_type().is_string();
+    let kind = match value.data_type() {
+        _ if ty.is_domain(catalog) || ty.element(catalog).is_some_and(|element| element.is_domain(catalog)) => {
+            ExprKind::Cast(Box::new(constant(value, Type::of(held), env)?), CastContext::Implicit)
+        }
+        DataType::Struct(fields) if is_anonymous(ty) && value.is_valid(0) => {
+            let fields = fields.iter().zip(value.as_struct().columns());
+            let fields = fields.map(|(field, value)| Ok((field.name().clone(), constant(value, type_of(field), env)?)));
+            ExprKind::Row(fields.collect::<Result<_, SqlError>>()?)
+        }
+        DataType::List(_) if is_anonymous(ty) && value.is_valid(0) => {
+            let (rows, row_type) = (value.as_list::<i32>().value(0), Type::RECORD.with_modifier(ty.modifier));
+            ExprKind::Array((0..rows.len()).map(|at| constant(&rows.slice(at, 1), row_type, env)).collect::<Result<_, _>>()?)
+        }
+        _ => ExprKind::Constant(match constants::of_value(value, held, catalog) {
+            Constant::Text(name) if is_name => env.read_literal(&name, ty)?,
+            other => other,
+        }),
+    };
+    Ok(Expr::new(kind, ty))
+}

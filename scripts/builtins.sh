@@ -1,0 +1,103 @@
+#!/usr/bin/env bash
+# Writes the tables of what PostgreSQL has built in, from the catalogs of a running PostgreSQL 15 with an empty database:
+#
+#     scripts/builtins.sh postgres://USER@HOST:PORT/DATABASE
+#
+# quire-binder gets the types, casts, operators and functions, quire-sql the system relations and their fixed rows.
+set -euo pipefail
+
+url=${1:?the URL of a PostgreSQL 15}
+cd "$(dirname "${BASH_SOURCE[0]}")/../crates"
+credit="# From the catalogs of PostgreSQL 15 (PostgreSQL License), written by scripts/builtins.sh."
+extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements)
+
+# write FILE QUERY [SETUP]: the query's rows in COPY's text format, with a header. The setup is rolled back.
+write() {
+    local rows
+    rows=$(psql -X -q -v ON_ERROR_STOP=1 "$url" -c "BEGIN; ${3:-}" -c "COPY ($2) TO STDOUT (HEADER, NULL '')" -c ROLLBACK)
+    printf '%s\n%s\n' "$credit" "$rows" >"$1"
+}
+
+# Quire gives the types of extensions fixed oids, and their functions and operators none.
+setup="$extensions
+    CREATE TEMP VIEW types AS
+        SELECT *, coalesce(13979 + array_position('{citext,_citext,hstore,_hstore}', typname::text), oid::int) AS id FROM pg_type
+        WHERE oid < 10000 AND typtype <> 'c' AND typelem NOT IN (SELECT oid FROM pg_type WHERE typtype = 'c')
+           OR typname ~ '^_?(citext|hstore)$';
+    CREATE FUNCTION pg_temp.names(types oid[]) RETURNS text
+        RETURN (SELECT string_agg(typname, ',' ORDER BY n) FROM unnest(types) WITH ORDINALITY t (id, n) JOIN pg_type ON oid = id);
+    CREATE FUNCTION pg_temp.name(type oid) RETURNS text RETURN pg_temp.names(ARRAY[type]);
+    CREATE TEMP VIEW functions AS
+        SELECT p.*, extname FROM pg_proc p
+        LEFT JOIN (pg_depend JOIN pg_extension e ON e.oid = refobjid) ON objid = p.oid AND deptype = 'e'
+        WHERE (pronamespace = 'pg_catalog'::regnamespace OR extname IS NOT NULL)
+          AND proargtypes::oid[] || prorettype <@ ARRAY(SELECT oid FROM types WHERE typname !~ '^internal$|_handler$');"
+
+write quire-binder/src/builtins/types.tsv "
+    SELECT t.id AS oid, t.typname AS name, t.typtype AS kind, t.typcategory AS category, t.typispreferred AS preferred,
+           (SELECT id FROM types WHERE oid = t.typelem) AS element, (SELECT id FROM types WHERE oid = t.typarray) AS array,
+           r.rngsubtype AS subtype, r.rngtypid AS range, r.rngmultitypid AS multirange
+    FROM types t LEFT JOIN pg_range r ON t.oid IN (r.rngtypid, r.rngmultitypid) ORDER BY 1" "$setup"
+
+write quire-binder/src/builtins/casts.tsv "
+    SELECT s.typname AS source, t.typname AS target, castcontext AS context, castmethod AS method, provolatile AS volatility
+    FROM pg_cast JOIN types s ON s.oid = castsource JOIN types t ON t.oid = casttarget LEFT JOIN pg_proc p ON p.oid = castfunc
+    ORDER BY 1, 2" "$setup"
+
+write quire-binder/src/builtins/operators.tsv "
+    SELECT oprname AS name, pg_temp.names(ARRAY[oprleft, oprright]) AS operands, pg_temp.name(oprresult) AS result,
+           proname AS function, CASE WHEN extname IS NULL THEN o.oid END AS oid
+    FROM pg_operator o JOIN functions f ON f.oid = oprcode ORDER BY 1, 2" "$setup"
+
+write quire-binder/src/builtins/functions.tsv "
+    SELECT proname AS name, pg_temp.names(proargtypes) AS arguments, pg_temp.name(prorettype) AS result,
+           concat(CASE WHEN aggkind IN ('o', 'h') THEN aggkind ELSE prokind END, provolatile,
+                  CASE WHEN proisstrict THEN '!' END, CASE WHEN proretset THEN '*' END) AS flags,
+           pg_temp.name(provariadic) AS variadic,
+           (SELECT string_agg(name, ',') FROM unnest(proargnames, proargmodes) a (name, mode) WHERE mode IS DISTINCT FROM 'o') AS names,
+           pg_get_expr(proargdefaults, 0) AS defaults,
+           (SELECT string_agg(name || ':' || pg_temp.name(type), ',')
+            FROM unnest(proargnames, proargmodes, proallargtypes) a (name, mode, type) WHERE mode IN ('o', 'b', 't')) AS columns,
+           extname AS extension, CASE WHEN extname IS NULL THEN f.oid END AS oid
+    FROM functions f LEFT JOIN pg_aggregate ON aggfnoid = f.oid ORDER BY 1, 2" "$setup"
+
+# rows CATALOG CONDITION: its rows without rights and parse trees, which Quire does not have. A regproc is written as its oid.
+rows() {
+    local columns
+    columns=$(psql -X -At "$url" -c "
+        SELECT string_agg(attname || CASE atttypid WHEN 'regproc'::regtype THEN '::oid' ELSE '' END, ', ' ORDER BY attnum)
+        FROM pg_attribute
+        WHERE attrelid = '$1'::regclass AND attnum > 0 AND atttypid NOT IN ('aclitem[]'::regtype, 'pg_node_tree'::regtype)")
+    write "quire-sql/src/postgres/rows/$1.tsv" "SELECT $columns FROM $1 WHERE $2 ORDER BY 1, 2"
+}
+
+for catalog in aggregate am amop amproc cast conversion language opclass operator opfamily range tablespace ts_config ts_dict \
+    ts_parser ts_template; do
+    rows "pg_$catalog" true
+done
+rows pg_collation "collname IN ('default', 'C', 'POSIX', 'ucs_basic', 'C.utf8')"
+rows pg_description "classoid <> 'pg_collation'::regclass OR objoid < 1000"
+rows pg_proc "pronamespace = 'pg_catalog'::regnamespace"
+# The types from 12000 on are the rows of views.
+rows pg_type "typnamespace = 'pg_catalog'::regnamespace AND oid < 12000"
+write quire-sql/src/postgres/rows/keywords.tsv "SELECT * FROM pg_get_keywords()"
+
+out=quire-sql/src/postgres/relations.txt
+head=$(grep '^#' "$out")
+{
+    echo "$head"
+    psql -X -q -At "$url" <<'SQL'
+SELECT n.nspname || '.' || c.relname || ' ' || c.oid || ' ' || c.relkind::text || E'\n' ||
+       string_agg('  ' || a.attname || ' ' || coalesce(b.typname, t.typname) || CASE WHEN a.attnotnull THEN ' !' ELSE '' END,
+                  E'\n' ORDER BY a.attnum)
+FROM pg_class c
+JOIN pg_namespace n ON n.oid = c.relnamespace
+JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+JOIN pg_type t ON t.oid = a.atttypid
+LEFT JOIN pg_type b ON b.oid = t.typbasetype
+WHERE n.nspname IN ('pg_catalog', 'information_schema') AND c.relkind IN ('r', 'v')
+GROUP BY n.nspname, c.relname, c.oid, c.relkind
+ORDER BY n.nspname DESC, c.relname
+SQL
+} >"$out.new"
+mv "$out.new" "$out"
